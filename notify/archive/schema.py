@@ -358,6 +358,7 @@ RECEIPTS: Final = Table(
     Column("parts", Integer),
     Column("unsubscribe", Boolean, nullable=False, server_default=false()),
     Column("unwanted", Boolean, nullable=False, server_default=false()),
+    Column("tenant", Text, nullable=False, server_default=""),
     Index("receipts_id", "id"),
     _receipts_index("unmatched", "provider_id"),
     _receipts_index("unmatched", "stray", "received_at"),

@@ -1,6 +1,7 @@
 """The archiver's work on STOP and START: applies them, and reports a STOP to an application."""
 
 import logging
+from collections.abc import Callable
 from datetime import datetime
 from typing import Final
 
@@ -8,7 +9,7 @@ from notify.archive.callbacks import add_opt_out_callback
 from notify.archive.records import RecordFilter, RecordStore
 from notify.core.callbacks import OptOutReason
 from notify.core.record import NotificationRecord, State
-from notify.core.replies import Reply, ReplyText
+from notify.core.replies import Reply, ReplyText, is_in_conversation
 from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.recipients import all_forms, hash_recipient, mask
@@ -19,26 +20,33 @@ log = logging.getLogger(__name__)
 # Among so many of the latest notifications to the number, we look for the one that was answered.
 _SEARCHED: Final = 250
 
+WithTenant = Callable[[Reply], Reply | None]
+"""Finds the tenant of a reply that came while Redis was away. Raises ``LedgerUnavailable``."""
 
-def carry_out_reply(reply: Reply, suppressions: SuppressionList, records: RecordStore) -> None:
+
+def carry_out_reply(
+    reply: Reply, suppressions: SuppressionList, records: RecordStore, with_tenant: WithTenant
+) -> None:
     """May be repeated. Raises ``StoreUnavailable``, so that the reply stays in RabbitMQ.
 
     The API has usually applied the reply already, but does not fail if Redis is down.
     """
     try:
+        reply = with_tenant(reply) or reply
         suppressions.apply_reply(reply)
-        suppressed = suppressions.get(reply.channel, reply.sender) is not None
+        found = suppressions.get(reply.channel, reply.sender)
     except LedgerUnavailable as error:
         raise StoreUnavailable(f"a reply waits for Redis: {error}") from error
     fields = event(provider=reply.provider, recipient=mask(reply.sender), keyword=reply.keyword)
     log.info("reply applied", extra=fields)
+    suppressed = found and found.for_tenant(reply.tenant)
     if reply.stop and suppressed and (record := answered_sms(reply, records)):
         reason: OptOutReason = "unsubscribe" if reply.marketing else "stop"
         add_opt_out_callback(records, record, reason, reply.at, reply.identity)
 
 
 def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> NotificationRecord | None:
-    """Returns the last SMS that the reply's provider sent to its number before the reply.
+    """Returns the last SMS of the reply's conversation that was sent before the reply.
 
     The time of sending decides, because a reminder may have been created weeks earlier.
     """
@@ -48,7 +56,7 @@ def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> Notification
         at: record
         for wanted in filters
         for record in records.find(wanted).records
-        if record.provider == reply.provider and (at := sending_time(record, reply))
+        if is_in_conversation(record, reply) and (at := sending_time(record, reply))
     }
     return earlier[max(earlier)] if earlier else None
 

@@ -28,6 +28,7 @@ from notify.errors import (
 )
 from notify.stores import Stores
 from notify.stores.erasure_check import require_all_erasures
+from notify.stores.reply_owners import with_tenant
 from notify.telemetry.jobs import Job
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import ArchiverMetrics
@@ -87,11 +88,12 @@ class ReplyRelay:
         """
         readable = [*filter(None, items)]
         try:
-            forwarded = self._forward(readable) if readable else 0
+            wanted = [*filter(None, (with_tenant(self._stores, each) for each in readable))]
+            forwarded = self._forward(wanted) if wanted else 0
         except (PublishError, Unavailable) as error:
             raise StoreUnavailable(f"replies cannot be forwarded: {error}") from error
         self._outcomes.labels("forwarded").inc(forwarded)
-        self._outcomes.labels("erased").inc(len(readable) - forwarded)
+        self._outcomes.labels("erased").inc(len(wanted) - forwarded)
         self._outcomes.labels("unreadable").inc(len(items) - len(readable))
         return forwarded
 

@@ -14,6 +14,7 @@ from notify.core.replies import ReplyText
 from notify.core.sequence_replies import SentMessage, answered_step, may_acknowledge
 from notify.core.sequences import SequencePlan, sequence_key
 from notify.errors import SequenceCancelled
+from notify.providers.receipts.addressees import may_answer
 from notify.recipients import all_forms, hash_recipient
 from notify.stores import Stores
 from notify.telemetry.logs import event
@@ -66,7 +67,7 @@ def _messages_before(reply: ReplyText, stores: Stores) -> tuple[list[SentMessage
         SentMessage(at, record)
         for page in pages
         for record in page.records
-        if (at := sending_time(record, reply))
+        if (at := sending_time(record, reply)) and may_answer(reply, record, stores.settings)
     ]
     messages.sort(key=lambda each: each.at, reverse=True)
     return messages, not any(page.next for page in pages)

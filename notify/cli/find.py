@@ -159,6 +159,7 @@ def _directory_lines(named: DirectoryMatches) -> Iterator[str]:
 def _recipient_lines(found: finding.Found) -> Iterator[str]:
     for entry in found.suppressions:
         stops = "everything" if entry.scope == "all" else "optional messages"
+        stops += " of some tenants" if entry.causes[0].tenant else ""
         name = f"{entry.channel} {masked_in_prose(entry.recipient)}"
         yield f"{name} is suppressed for {stops}, {describe_causes(entry.causes)}"
     for person in found.people:

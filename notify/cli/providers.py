@@ -158,7 +158,10 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
     echo(address.url)
     if not isinstance(provider, ProfileProvider):
         return
-    if provider.profile.replies is not None:
+    if provider.tenant_secrets:
+        own = 'An account with secrets has its own URL, which "notify tenant account show" prints.'
+        echo(own, err=True)
+    elif provider.profile.replies is not None:
         where = f"as the webhook for incoming messages at {name}"
         echo(f"Enter it {where}, or Notify gets no STOP and START.", err=True)
     elif RECEIPT_URL in provider.profile.placeholders():

@@ -61,6 +61,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
             "scope": each.scope,
             "source": each.source,
             "by": each.by,
+            **({"tenant": each.causes[0].tenant} if each.causes[0].tenant else {}),
             "since": utc(each.since),
             "other_causes": [cause_facts(cause) for cause in each.causes[1:]]
             if as_json
@@ -69,7 +70,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
         for each in newest
     ]
     others = ("other_causes",) if any(len(each.causes) > 1 for each in newest) else ()
-    show_rows(rows, (*_COLUMNS, *others), as_json=as_json)
+    show_rows(rows, (*_COLUMNS, *_tenant_column(rows, as_json), *others), as_json=as_json)
     if not as_json:
         echo(f"{len(rows)} of {total}")
 
@@ -115,7 +116,8 @@ def history(context: Context, channel: str, recipient: str, as_json: bool) -> No
         for each in consent.history(context.stores, subject)
         for facts in _causes_in(channel, each)
     ]
-    show_rows(rows, ("at", "change", "by", "reason", "scope", "source", "since"), as_json=as_json)
+    columns = "at", "change", "by", "reason", "scope", "source", "since"
+    show_rows(rows, (*columns, *_tenant_column(rows, as_json)), as_json=as_json)
 
 
 @suppression.command()
@@ -155,6 +157,15 @@ def _causes_in(channel: str, change: Change) -> list[dict[str, Any]]:
         lifted = (cause_facts(cause_named(each, change.at)) for each in names)
         return [each | {"since": None} for each in lifted]
     return [*map(cause_facts, read_causes(channel, change.set))] or [empty]
+
+
+def _tenant_column(rows: list[dict[str, Any]], as_json: bool) -> tuple[str, ...]:
+    """Gives every row of a table a tenant, if one of them has it."""
+    if as_json or not any("tenant" in each for each in rows):
+        return ()
+    for each in rows:
+        each.setdefault("tenant", None)
+    return ("tenant",)
 
 
 def _shown(recipient: str, *, reveal: bool, as_json: bool) -> str:

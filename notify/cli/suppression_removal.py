@@ -12,7 +12,8 @@ from notify.cli.dead_filter import PastInstant
 from notify.cli.table_layout import counted
 from notify.core.channels import CHANNELS
 from notify.core.recipient_syntax import address_problem
-from notify.core.suppression_causes import IMPORT, OPT_OUTS, CauseKind
+from notify.core.suppression_causes import IMPORT, OPT_OUTS, CauseKind, SuppressionCause
+from notify.core.tenant import read_tenant_id
 from notify.directory.suppressions import Suppression
 from notify.errors import NotFound, UsageError
 from notify.lookup.directory_matches import cause_facts
@@ -48,6 +49,7 @@ _SPARED: Final = {
     multiple=True,
     help="Lift only the recipient's opt-outs of this kind. Repeat it for several kinds.",
 )
+@click.option("--tenant", help="Lift only the causes that stop this tenant's messages alone.")
 @click.option(
     "--since",
     type=PastInstant(),
@@ -69,6 +71,7 @@ def remove(
     channel: str | None,
     recipient: str | None,
     opt_outs: tuple[str, ...],
+    tenant: str | None,
     yes: bool,
     as_json: bool,
     **filters: Any,
@@ -76,7 +79,7 @@ def remove(
     """Allow sending to a recipient again, or undo many bounces at once.
 
     With CHANNEL and RECIPIENT, it lifts the causes of that suppression at once, and names them. It
-    lifts an opt-out only if that is the sole cause, or if --opt-out names it.
+    lifts an opt-out only if that is the sole cause, or if --opt-out or --tenant names it.
 
     With a filter, it lifts only the matching causes, and spares STOPs, complaints, unsubscribes and
     imports. It is then a dry run without --yes, and scans the whole list unless you name a
@@ -88,29 +91,39 @@ def remove(
     if channel and recipient is not None:
         recipient = listed_recipient(context.stores, channel, recipient)
     if any(each is not None for each in filters.values()):
-        if opt_outs:
-            raise UsageError("--opt-out: give it with CHANNEL and RECIPIENT, and without a filter")
+        if opt_outs or tenant is not None:
+            option = "--opt-out" if opt_outs else "--tenant"
+            raise UsageError(f"{option}: give it with CHANNEL and RECIPIENT, and without a filter")
         wanted = _read_filter(channel, filters)
         found = _suppressions(context, "email" if wanted.domain else channel, recipient)
         counts = remove_matching(context.stores, found, wanted, by=context.by, dry_run=not yes)
         facts = asdict(counts) | {"done": yes, "spared": dict(counts.spared)}
         show(facts, "\n".join(_lines(counts, done=yes)), as_json=as_json)
     elif channel and recipient is not None:
-        _remove_one(context, channel, recipient, opt_outs, as_json=as_json)
+        tenant = None if tenant is None else read_tenant_id(tenant)
+        _remove_one(context, channel, recipient, opt_outs, tenant, as_json=as_json)
     else:
         raise UsageError("give CHANNEL and RECIPIENT, or a filter such as --since")
 
 
 def _remove_one(
-    context: Context, channel: str, recipient: str, opt_outs: tuple[str, ...], *, as_json: bool
+    context: Context,
+    channel: str,
+    recipient: str,
+    opt_outs: tuple[str, ...],
+    tenant: str | None,
+    *,
+    as_json: bool,
 ) -> None:
     name = f"{channel} {masked_in_prose(recipient)}"
-    causes, rest = remove_recipient(context.stores, channel, recipient, opt_outs, by=context.by)
+    causes, rest = remove_recipient(
+        context.stores, channel, recipient, opt_outs, by=context.by, tenant=tenant
+    )
     if not (causes or rest):
         raise NotFound(f"{name} is not suppressed")
-    options = dict.fromkeys(f"--opt-out {each.kind}" for each in rest if each.kind in OPT_OUTS)
+    options = dict.fromkeys(_naming(each) for each in rest if each.kind in OPT_OUTS)
     remedy = f"if the recipient has asked for it, repeat with {' or '.join(options)}"
-    if not causes and opt_outs:
+    if not causes and (opt_outs or (tenant and all(each.tenant != tenant for each in rest))):
         raise NotFound(f"{name} has no such opt-out; it is suppressed {describe_causes(rest)}")
     if not causes:
         raise UsageError(f"{name} has several opt-outs, {describe_causes(rest)}; {remedy}")
@@ -123,6 +136,10 @@ def _remove_one(
         lines.append(f"an opt-out stays; {remedy}")
     facts = {"done": True, "lifted": 1, "causes": [*map(cause_facts, causes)]}
     show(facts | {"remaining": [*map(cause_facts, rest)]}, "\n".join(lines), as_json=as_json)
+
+
+def _naming(cause: SuppressionCause) -> str:
+    return f"--opt-out {cause.kind}" + (f" --tenant {cause.tenant}" if cause.tenant else "")
 
 
 def _read_filter(channel: str | None, filters: dict[str, Any]) -> CauseFilter:

@@ -1,8 +1,8 @@
 """``[receipts]`` in ``notify.toml``: where providers send receipts, and the tokens in those URLs.
 
 A token is an HMAC of what its holder may speak of: one generation of one notification, or all
-notifications of one provider. So it is checked without a lookup, and whoever sees the URL of one
-notification can forge no receipt for another.
+notifications of one provider, or of one tenant's account there. So it is checked without a lookup,
+and whoever sees the URL of one notification can forge no receipt for another.
 """
 
 import hmac
@@ -23,10 +23,12 @@ class ReceiptScope(NamedTuple):
     provider: str
     id: str = ""
     generation: str = ""
+    tenant: str = ""
+    """Set for an account with secrets, with which the vendor signs."""
 
     def token(self, secret: SecretStr) -> str:
         """Returns the token that authenticates this scope's receipts: 128 bits, in hexadecimal."""
-        text = "\n".join(self).encode(errors="replace")
+        text = "\n".join(self if self.tenant else self[:-1]).encode(errors="replace")
         return hmac.digest(secret.get_secret_value().encode(), text, "sha256")[:16].hex()
 
 
@@ -66,7 +68,9 @@ class ReceiptSettings(Strict):
             return None
         token = scope.token(self.secret_file)
         # No character of an id needs escaping, so a vendor cannot sign another spelling of it.
-        query = f"?id={scope.id}&generation={scope.generation}" if scope.id else ""
+        pairs = [f"id={scope.id}&generation={scope.generation}"] if scope.id else []
+        pairs += [f"tenant={scope.tenant}"] if scope.tenant else []
+        query = f"?{'&'.join(pairs)}" if pairs else ""
         url = self.url and f"{self.url}/{scope.provider}/{token}{query}"
         return ReceiptAddress(generation=scope.generation, token=token, url=url)
 

@@ -13,7 +13,7 @@ from notify.errors import MessageError
 
 VERSION: Final = 1
 # These fields are published, and identify a receipt, only when they are set.
-OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe")
+OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe", "tenant")
 _OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
 
 
@@ -43,6 +43,7 @@ class DeliveryReceipt:
     ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less. Without
     ``suppress``, it is an opt-out of WhatsApp's marketing.
     ``unwanted`` marks an opt-out or a block of a phone's message, which rules out a second try.
+    ``tenant`` is set if it came to the URL of that tenant's account.
     """
 
     channel: str
@@ -62,6 +63,7 @@ class DeliveryReceipt:
     parts: int | None = None
     unsubscribe: bool = False
     unwanted: bool = False
+    tenant: str = ""
 
     @property
     def refuses_marketing(self) -> bool:

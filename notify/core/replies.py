@@ -10,7 +10,9 @@ from datetime import UTC, datetime
 from typing import Any, Final, TypeVar, get_type_hints
 
 from notify.core.channels import CHANNELS
+from notify.core.labels import InternalLabels
 from notify.core.message import CONTENT_TYPE, Message
+from notify.core.record import NotificationRecord
 from notify.core.untrusted_json import read_json
 from notify.errors import MessageError
 
@@ -41,6 +43,11 @@ class Reply:
     """Whether it stops or resumes only marketing."""
     also_for: tuple[str, ...] = ()
     """The further channels for which it is stored."""
+    tenant: str | None = None
+    """The tenant whose account has got it. It is None at a shared provider, and empty at a provider
+    with accounts if no tenant is known to have the number."""
+    receivers: tuple[str, ...] = ()
+    """The index's keys for the number that has got it, while its tenant is still to be found."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
@@ -73,18 +80,31 @@ class ReplyText:
     """The callbacks that get the reply instead of ``callback``, if it answers their own SMS."""
     button_payload: str | None = None
     """None for a typed reply. The messages of 0.7 lack this field."""
+    tenant: str | None = None
+    """As in ``Reply``."""
+    receivers: tuple[str, ...] = ()
+    """As in ``Reply``."""
 
 
 _Value = TypeVar("_Value", Reply, ReplyText)
 _FIELD_TYPES: Final = {each: get_type_hints(each) for each in (Reply, ReplyText)}
 
 
+def is_in_conversation(record: NotificationRecord, reply: Reply | ReplyText) -> bool:
+    """Whether a message went through the reply's provider and, for an account, its tenant's."""
+    is_same = (record.channel, record.provider) == (reply.channel, reply.provider)
+    return is_same and reply.tenant in (None, InternalLabels(record.labels).tenant)
+
+
 def encode_reply(reply: Reply | ReplyText) -> Message:
     """Builds the message for the exchange ``notify.receipts``, or ``notify.replies``."""
     kind = REPLY_TYPE if isinstance(reply, Reply) else _TEXT_TYPE
     version = _MARKETING_VERSION if isinstance(reply, Reply) and reply.marketing else VERSION
+    values = asdict(reply)
+    if reply.tenant is None and not reply.receivers:
+        del values["tenant"], values["receivers"]
     return Message(
-        body=json.dumps({"v": version, **asdict(reply)}, default=datetime.isoformat).encode(),
+        body=json.dumps({"v": version, **values}, default=datetime.isoformat).encode(),
         headers={},
         properties={"content_type": CONTENT_TYPE, "delivery_mode": 2, "type": kind},
         routing_key=f"{reply.channel}.{reply.provider}",

@@ -12,7 +12,7 @@ from notify.core.family import ancestor_ids
 from notify.core.keywords import keyword_form
 from notify.core.labels import InternalLabels
 from notify.core.record import NotificationRecord
-from notify.core.replies import ReplyText
+from notify.core.replies import ReplyText, is_in_conversation
 from notify.core.sequences import PlannedStep, SequencePlan
 
 _LONGEST_TEXT: Final = 100
@@ -72,8 +72,9 @@ def answered_step(
 ) -> AnsweredStep | None:
     """Returns the step whose sequence the reply acknowledges, if that is beyond doubt.
 
-    ``messages`` are those to the number before the reply, the latest first. ``is_complete`` is
-    false if it has got too many to read them all. ``plans`` are by id.
+    ``messages`` are those to the number before the reply, the latest first, except those that are
+    known to have another sender. ``is_complete`` is false if it has got too many to read them all.
+    ``plans`` are by id.
     """
     coded = coded_words(reply)
     steps = {each.plan.id: each for each in reversed([*_steps(messages, plans)])}
@@ -89,13 +90,11 @@ def answered_step(
         return None
     rivals = [each for each in messages if each.sequence and reply.at - each.at < _DOUBTFUL_FOR]
     # The reply may have gone to another of the site's numbers, where it answers something else.
-    if not _is_in_conversation(latest, reply):
-        rivals += filter(None, [next((e for e in visible if _is_in_conversation(e, reply)), None)])
+    if not is_in_conversation(latest.record, reply):
+        rivals += filter(
+            None, [next((e for e in visible if is_in_conversation(e.record, reply)), None)]
+        )
     return answered if all(each.sequence == latest.sequence for each in rivals) else None
-
-
-def _is_in_conversation(message: SentMessage, reply: ReplyText) -> bool:
-    return (message.record.channel, message.record.provider) == (reply.channel, reply.provider)
 
 
 def _steps(

@@ -28,7 +28,8 @@ def generation_of(
 ) -> NotificationRecord | None:
     """Returns the generation that a receipt speaks of, or None if that has no result yet.
 
-    A provider is believed only about what was offered to it, or to those ``sharing`` its account.
+    A provider is believed only about what was offered to it, or to those ``sharing`` its account,
+    and a tenant's account only about that tenant's messages.
     If the receipt does not name the generation, the provider's id decides, and then the latest that
     had begun when it came.
     """
@@ -37,6 +38,7 @@ def generation_of(
         for each in generations
         if each.channel == receipt.channel
         and receipt.generation in (None, each.generation)
+        and (not receipt.tenant or receipt.tenant == InternalLabels(each.labels).tenant)
         and (each.state is State.WAITING or provider_meant(receipt, each, sharing))
     ]
     best = max(

@@ -5,6 +5,9 @@ Each cause is one field, whose name says what it is, and whose value has its tim
 the time of the latest STOP or complaint. 0.7 and earlier releases stored only those. So
 whatever they say beyond the causes is a cause too.
 
+A cause's tenant follows its purpose after an "@". 0.9.0 reads that as a part of the purpose, and so
+stops every tenant's messages.
+
 A cause has no comment of its own: an erasure removes only ``by``.
 """
 
@@ -87,11 +90,25 @@ class SuppressionCause:
     """For a STOP, the purpose of the provider that got it, if that is known."""
     origin: str = ""
     """``IMPORT``, ``EARLIER`` or empty."""
+    tenant: str = ""
+    """The tenant whose account has got this opt-out. Empty if it concerns all messages."""
+
+    def concerns(self, tenant: str | None) -> bool:
+        """Whether it applies to a message of this tenant, or without one.
+
+        ``is_suppressed`` in the limits' scripts is the same for a message without a tenant.
+        """
+        return self.tenant in ("", tenant)
+
+    def covers(self, other: "SuppressionCause") -> bool:
+        """Whether it stops at least what the other stops."""
+        return self.concerns(other.tenant) and self.scope in ("all", other.scope)
 
     @property
     def name(self) -> str:
         """Its field. Causes with the same name are repeats."""
-        texts = (quote(each, safe=" ,/*") for each in (self.purpose, self.source))
+        purpose = f"{self.purpose}@{self.tenant}" if self.tenant else self.purpose
+        texts = (quote(each, safe=" ,/*") for each in (purpose, self.source))
         return CAUSE_PREFIX + "|".join((self.kind, self.scope, self.origin, *texts, self.reason))
 
     @property
@@ -104,16 +121,21 @@ class SuppressionCause:
         """Whether it is a STOP that 0.7 or an earlier release has stored."""
         return self.kind is CauseKind.STOP and self.origin == EARLIER
 
+    @property
+    def got_by(self) -> str:
+        """Its source and its tenant, for people."""
+        return f"{self.source}, tenant {self.tenant}" if self.tenant else self.source
+
     def __str__(self) -> str:
-        return f"{self.reason} ({self.source}, {self.scope})"
+        return f"{self.reason} ({self.got_by}, {self.scope})"
 
 
 def lifted_by_default(causes: Sequence[SuppressionCause]) -> list[SuppressionCause]:
     """Returns what a removal lifts if it names no cause: an opt-out only if it is the sole cause.
 
-    Opt-outs of one kind count as one, such as a STOP and the vendor's report of it.
+    Opt-outs of one kind and tenant count as one, such as a STOP and the vendor's report of it.
     """
-    if len({each.kind for each in causes}) == 1:
+    if len({(each.kind, each.tenant) for each in causes}) == 1:
         return [*causes]
     return [each for each in causes if each.kind not in OPT_OUTS]
 
@@ -164,9 +186,10 @@ def new_cause(
     since: datetime,
     opted_out_at: datetime | None = None,
     origin: str = "",
+    tenant: str = "",
 ) -> SuppressionCause:
     """Returns the cause that these notes describe. A STOP's or complaint's time defaults to
-    ``since``, and any other cause has none."""
+    ``since``, and any other cause has none. A complaint and a dead address have no ``tenant``."""
     opted_out = is_opt_out(reason, source, comment)
     if reason == NO_MARKETING and has_phone_numbers(channel):
         kind = CauseKind.MARKETING
@@ -186,6 +209,7 @@ def new_cause(
         since=since,
         opted_out_at=(opted_out_at or since) if kind in _PROTECTED else None,
         origin=origin,
+        tenant="" if kind in (CauseKind.COMPLAINT, CauseKind.BOUNCE) else tenant,
     )
 
 
@@ -216,6 +240,7 @@ def cause_named(
 ) -> SuppressionCause:
     """Reads the name of a cause's field."""
     kind, scope, origin, purpose, source, reason = name.removeprefix(CAUSE_PREFIX).split("|", 5)
+    purpose, _, tenant = unquote(purpose).partition("@")
     return SuppressionCause(
         kind=CauseKind(kind),
         scope=cast("SuppressionScope", scope),
@@ -223,8 +248,9 @@ def cause_named(
         source=unquote(source),
         since=since,
         opted_out_at=opted_out_at,
-        purpose=unquote(purpose),
+        purpose=purpose,
         origin=origin,
+        tenant=tenant,
     )
 
 
@@ -298,11 +324,12 @@ def _in_order(
         if each.opted_out_at and first.opted_out_at and each.opted_out_at > first.opted_out_at:
             merged[each.name] = replace(first, opted_out_at=each.opted_out_at)
 
-    def rank(cause: SuppressionCause) -> tuple[bool, bool, datetime, bool, str]:
+    def rank(cause: SuppressionCause) -> tuple[bool, bool, bool, datetime, bool, str]:
         # A URL that has failed is still tried for tenants' endpoints, unlike one that is blocked.
         has_failed = channel == "webhook" and cause.source not in _NO_PROVIDERS
         is_other = not _describes(fields, cause)
-        return cause.scope != "all", has_failed, cause.since, is_other, cause.name
+        is_narrow = cause.scope != "all", bool(cause.tenant)
+        return *is_narrow, has_failed, cause.since, is_other, cause.name
 
     return sorted(merged.values(), key=rank)
 

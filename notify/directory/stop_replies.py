@@ -1,4 +1,4 @@
-"""STOP and START by the purpose of the provider that got them, and opt-outs of marketing. No I/O.
+"""STOP and START by the purpose and tenant that got them, and opt-outs of marketing. No I/O.
 
 ``providers`` are those of the channel on which the reply came.
 """
@@ -6,7 +6,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Final
+from typing import Final, NamedTuple
 
 from notify.config.providers import AnyProvider
 from notify.config.purposes import purpose_name
@@ -29,6 +29,17 @@ Those releases sent WhatsApp through the channel sms, and did not store where a 
 """
 
 
+class Receiver(NamedTuple):
+    """Who has got a reply. ``tenant`` is as in ``Reply``."""
+
+    provider: str
+    tenant: str | None
+
+    def marks(self, prefix: str, key: str) -> str:
+        """The beginning of the keys with its latest START and resume from a number."""
+        return f"{prefix}:reply:{key}" + ("" if self.tenant is None else f":@{self.tenant}")
+
+
 def as_received(cause: SuppressionCause, providers: Sequence[AnyProvider]) -> SuppressionCause:
     """Gives a STOP the purpose and the scope of the provider that is its source."""
     provider = _named(cause.source, providers) if cause.kind is CauseKind.STOP else None
@@ -38,25 +49,26 @@ def as_received(cause: SuppressionCause, providers: Sequence[AnyProvider]) -> Su
 
 
 def start_marks(
-    prefix: str, key: str, provider: str, providers: Sequence[AnyProvider]
+    prefix: str, key: str, receiver: Receiver, providers: Sequence[AnyProvider]
 ) -> list[str]:
     """Returns the keys with the time of the latest START: of any, and then for this provider's
     purpose, if that is known. The last key decides whether a STOP to the provider is outdated."""
-    latest, found = f"{prefix}:reply:{key}:start", _named(provider, providers)
+    latest, found = f"{receiver.marks(prefix, key)}:start", _named(receiver.provider, providers)
     return [latest, f"{latest}:{purpose_name(found)}"] if found else [latest]
 
 
-def resume_mark(prefix: str, key: str, provider: str, providers: Sequence[AnyProvider]) -> str:
+def resume_mark(prefix: str, key: str, receiver: Receiver, providers: Sequence[AnyProvider]) -> str:
     """Returns the key with the time at which marketing from this provider was last resumed."""
-    return f"{prefix}:reply:{key}:resume:{_account(provider, providers)}"
+    return f"{receiver.marks(prefix, key)}:resume:{_account(receiver.provider, providers)}"
 
 
 def reply_marks(prefix: str, key: str, reply: Reply, providers: Sequence[AnyProvider]) -> list[str]:
     """Returns the marks for ``carry_out``: that of the reply, and then those of its opposite."""
     done = f"{prefix}:reply:{key}:{reply.identity}"
+    receiver = Receiver(reply.provider, reply.tenant)
     if reply.marketing:
-        return [done, resume_mark(prefix, key, reply.provider, providers)]
-    return [done, *start_marks(prefix, key, reply.provider, providers)]
+        return [done, resume_mark(prefix, key, receiver, providers)]
+    return [done, *start_marks(prefix, key, receiver, providers)]
 
 
 def is_outdated(cause: SuppressionCause, started: str | None) -> bool:
@@ -81,6 +93,7 @@ def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionE
             scope="optional" if reply.marketing else "all",
             since=edit.now,
             opted_out_at=reply.at,
+            tenant=reply.tenant or "",
         )
         if not is_outdated(stop, edit.marks[starts[-1]]):
             edit.add(as_received(stop, providers), reply.sender, comment)
@@ -112,6 +125,7 @@ def covers_own_message(stops: Sequence[SuppressionCause], senders: Sequence[AnyP
         provider.name == stop.source or purpose_name(provider) == stop.purpose
         for provider in senders
         for stop in stops
+        if provider.has_accounts or not stop.tenant
     )
 
 
@@ -119,6 +133,10 @@ def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[Any
     kind = CauseKind.MARKETING if start.marketing else CauseKind.STOP
     if cause.kind is not kind or not cause.opted_out_at or cause.opted_out_at >= start.at:
         return False
+    if cause.tenant != (start.tenant or ""):
+        return False
+    if start.tenant == "":  # A number that no tenant has is not a shared one.
+        return cause.source == start.provider
     if start.marketing:  # The person may have resumed only the messages of another business.
         is_same = _account(cause.source, providers) == _account(start.provider, providers)
         return is_same or (bool(providers) and _named(cause.source, providers) is None)

@@ -59,7 +59,7 @@ class SuppressionEdit:
             author = {"api": f"api:{comment}", "operator": comment}.get(cause.source, cause.source)
             entry = entry_of(self.channel, cause, recipient, comment)
             self._log("suppressed", author, ChangeMode.SUPPRESS, set=entry)
-        return not before or (cause.scope, before[0].scope) == ("all", "optional")
+        return not any(each.covers(cause) for each in before)
 
     def lift(self, causes: Iterable[SuppressionCause], by: str) -> bool:
         """Lifts these causes, and returns whether there were any."""

@@ -3,7 +3,8 @@
 A worker checks the list before each send, and adds to it from the outcome. A recipient who opted
 out, an address that does not exist and an endpoint that is gone are suppressed at once; an endpoint
 that only fails, after some days. Notifications for them are archived. A cause with the scope
-"optional" spares urgent notifications and those of required categories.
+"optional" spares urgent notifications and those of required categories. An opt-out that a tenant's
+account has got stops only that tenant's messages.
 
 Every change is a ``SuppressionEdit``, and goes through the change log (``changes``).
 """
@@ -31,6 +32,7 @@ from notify.core.replies import Reply
 from notify.core.required_email import is_finished_mass_mailing, is_required_email
 from notify.core.suppression_causes import (
     NO_MARKETING,
+    OPT_OUTS,
     CauseKind,
     SuppressionCause,
     SuppressionScope,
@@ -82,6 +84,10 @@ def _is_exempt(notification: Notification) -> bool:
     return notification.kind is Kind.BROADCAST or is_probe(notification)
 
 
+def _tenant_of(message: Notification | NotificationRecord) -> str:
+    return InternalLabels(message.labels).tenant or ""
+
+
 def _is_of_marketing(cause: SuppressionCause) -> bool:
     return cause.kind is CauseKind.MARKETING
 
@@ -115,9 +121,33 @@ class Suppression:
     opted_out_at: datetime | None = None
     causes: tuple[SuppressionCause, ...] = field(default=(), compare=False)
     """All causes, beginning with the widest."""
+    has_scopes: bool = field(default=True, compare=False)
+    """False if the site reads every scope of this channel as "all"."""
+
+    def for_tenant(self, tenant: str | None) -> "Suppression | None":
+        """Returns it without other tenants' causes, or None if it has only those."""
+        causes = tuple(each for each in self.causes if each.concerns(tenant))
+        if len(causes) == len(self.causes):
+            return self
+        if not causes:
+            return None
+        widest = causes[0]
+        return replace(
+            self,
+            reason=widest.reason,
+            source=widest.source,
+            by=self.by if widest == self.causes[0] else "",
+            since=widest.since,
+            scope=widest.scope if self.has_scopes else "all",
+            opted_out_at=max(filter(None, (each.opted_out_at for each in causes)), default=None),
+            causes=causes,
+        )
 
     def stops(self, *, urgent: bool, required: bool, marketing: bool | None = None) -> bool:
-        """Whether it stops a notification. ``required`` and ``marketing`` are its category's."""
+        """Whether it stops a notification, after ``for_tenant``.
+
+        ``required`` and ``marketing`` are those of the notification's category.
+        """
         if self.scope == "all":
             return True
         if marketing is False and {each.kind for each in self.causes} == {CauseKind.MARKETING}:
@@ -169,6 +199,7 @@ class _Notes(NamedTuple):
     source: str
     comment: str = ""
     scope: SuppressionScope = "all"
+    tenant: str = ""
 
 
 class _Inherited(NamedTuple):
@@ -331,7 +362,7 @@ class SuppressionList:
     ) -> RecipientStatus:
         erased_at = read_mark(mark)
         return RecipientStatus(
-            found if found and self.stops(found, notification) else None,
+            found and self._stopping_part(found, notification),
             erased_at is not None and notification.created_at <= erased_at,
         )
 
@@ -345,10 +376,17 @@ class SuppressionList:
             [(e.channel, e.recipient, self._inherited_by(e)) for e in notifications]
         )
         pairs = zip(found, notifications, strict=True)
-        return [each if each and self.stops(each, own) else None for each, own in pairs]
+        return [each and self._stopping_part(each, own) for each, own in pairs]
 
     def stops(self, suppression: Suppression, notification: Notification) -> bool:
         """Whether the notification is within the suppression's scope."""
+        return self._stopping_part(suppression, notification) is not None
+
+    def _stopping_part(self, found: Suppression, notification: Notification) -> Suppression | None:
+        own = found.for_tenant(_tenant_of(notification))
+        return own if own and self._is_in_scope(own, notification) else None
+
+    def _is_in_scope(self, suppression: Suppression, notification: Notification) -> bool:
         if _is_exempt(notification):
             return False
         required, marketing = self._is_required(notification), self._is_marketing(notification)
@@ -361,7 +399,7 @@ class SuppressionList:
         return stop_replies.covers_own_message(stops, senders)
 
     def key(self, notification: Notification) -> str:
-        """Returns a Redis key that exists only while a suppression stops the notification.
+        """Returns the Redis key by which the limits see that the notification is stopped.
 
         If that depends on the suppression's scope, the key never exists, and the claim decides.
         """
@@ -401,7 +439,8 @@ class SuppressionList:
         unreported = channel == _WEBHOOK and is_reported
         if failure.suppress:
             comment = "".join(filter(str.isprintable, failure.detail))[:64]
-            notes = _Notes(str(failure.reason), provider[:32], comment)
+            tenant = self._account_owner(notification, provider)
+            notes = _Notes(str(failure.reason), provider[:32], comment, tenant=tenant)
             gone_since = None if failure.gone_since_ms is None else failure.gone_since_ms * 1000
             return self._add(channel, recipient, notes, unreported, gone_since)
         if channel != _WEBHOOK or failure.reason in _OUR_FAULTS:
@@ -458,15 +497,17 @@ class SuppressionList:
         opted_out = receipt.state is ReceiptState.OPTED_OUT
         reason = receipt.state.value if opted_out else receipt.reason or Reason.RECIPIENT_REFUSED
         comment = "".join(filter(str.isprintable, receipt.detail or receipt.code))[:64]
-        notes = _Notes(str(reason)[:32], receipt.provider[:32], comment)
+        tenant = self._account_owner(record, receipt.provider)
+        notes = _Notes(str(reason)[:32], receipt.provider[:32], comment, tenant=tenant)
         done = f"{self._prefix}:receipt:{name}:{record.created_at.timestamp()}:{receipt.state}"
         if receipt.unsubscribe and channel == _EMAIL:
             done, notes = f"{done}:unsubscribe", notes._replace(scope="optional")
-        started = self._start_marks(channel, name, receipt.provider)[-1]
+        receiver = stop_replies.Receiver(receipt.provider, tenant or None)
+        providers = self._providers(channel)
+        started = stop_replies.start_marks(self._prefix, name, receiver, providers)[-1]
         if receipt.refuses_marketing:
             done, notes = f"{done}:marketing", notes._replace(reason=NO_MARKETING, scope="optional")
-            providers = self._providers(channel)
-            started = stop_replies.resume_mark(self._prefix, name, receipt.provider, providers)
+            started = stop_replies.resume_mark(self._prefix, name, receiver, providers)
 
         def decide(edit: SuppressionEdit) -> bool:
             cause = self._cause(edit, notes, receipt.at)
@@ -480,9 +521,9 @@ class SuppressionList:
     def apply_reply(self, reply: Reply) -> bool:
         """Carries out a STOP or a START, and returns whether it has changed anything.
 
-        Replies may be repeated and out of order: each works once, and for each purpose the latest
-        one decides. A START raises ``LedgerUnavailable`` while the STOP may exist only in the
-        archive.
+        Replies may be repeated and out of order: each works once, and for each purpose and tenant
+        the latest one decides. A START raises ``LedgerUnavailable`` while the STOP may exist only
+        in the archive.
 
         Each form of the number gets its own entry, so that a send still needs only one lookup.
         """
@@ -494,7 +535,7 @@ class SuppressionList:
             decide = partial(stop_replies.carry_out, replace(reply, sender=form), providers)
             requests.append(EditRequest(channel, name, decide, marks))
         changed = True in self.editor.run_many(requests)
-        if not (reply.stop or reply.marketing):
+        if not (reply.stop or reply.marketing) and reply.tenant is None:
             changed |= self.end_earlier_stops(reply.channel, forms, "recipient (START)", reply.at)
         return changed
 
@@ -670,13 +711,18 @@ class SuppressionList:
         settings = self._adopted.get(channel) or self._channels().get(channel)
         return settings.providers if settings else ()
 
-    def _start_marks(self, channel: str, key: str, provider: str) -> list[str]:
-        return stop_replies.start_marks(self._prefix, key, provider, self._providers(channel))
+    def _account_owner(self, message: Notification | NotificationRecord, provider: str) -> str:
+        """Returns the tenant through whose account a provider has got a message, or ""."""
+        providers = self._providers(message.channel)
+        is_own = any(each.name == provider and each.has_accounts for each in providers)
+        return _tenant_of(message) if is_own else ""
 
     def _cause(
         self, edit: SuppressionEdit, notes: _Notes, at: datetime | None = None
     ) -> SuppressionCause:
         cause = new_cause(edit.channel, since=edit.now, opted_out_at=at, **notes._asdict())
+        if cause.kind not in OPT_OUTS:  # A provider's other refusals are about the address.
+            cause = replace(cause, tenant="")
         return stop_replies.as_received(cause, self._providers(edit.channel))
 
     def _read(
@@ -698,6 +744,7 @@ class SuppressionList:
             scope=causes[0].scope if self._honors_scope(channel) else "all",
             opted_out_at=instant(values["locked"]) if "locked" in values else None,
             causes=tuple(causes),
+            has_scopes=self._honors_scope(channel),
         )
 
 

@@ -2,7 +2,7 @@
 
 Times are microseconds. The first argument of every script is the present time, or empty for the
 Redis server's clock. A script whose last key is ``suppression`` may be called without it; if that
-key exists, the recipient is suppressed, and the script takes and counts nothing.
+key ``is_suppressed``, the script takes and counts nothing.
 """
 
 from typing import Final
@@ -24,6 +24,16 @@ local function clock()
 end
 local now = clock()
 local function exact(number) return string.format('%.17g', number) end
+-- The twin of SuppressionCause.concerns. It leaves a cause that names a tenant to the claim.
+local function is_suppressed(key)
+  local fields, has_tenants = redis.call('HKEYS', key), false
+  for _, name in ipairs(fields) do
+    local purpose = string.match(name, '^cause:[^|]*|[^|]*|[^|]*|([^|]*)|')
+    if purpose and not string.find(purpose, '%40', 1, true) then return true end
+    has_tenants = has_tenants or purpose ~= nil
+  end
+  return #fields > 0 and not has_tenants
+end
 -- A stored time that lies in the future means that the server's clock has been put back.
 local function in_future(time) return time > now + 5 * SECOND end
 -- Returns the items of a list as numbers: nil for an item that is empty or missing.
@@ -191,7 +201,7 @@ end
 
 local function reserve(k, token, cost)
   cost = tonumber(cost)
-  if not none_suppressed and redis.call('EXISTS', KEYS[k + 1]) == 1 then
+  if not none_suppressed and is_suppressed(KEYS[k + 1]) then
     return {'suppressed', 0}
   end
   if slowed and now < pause then return denied('slowed', pause - now) end
@@ -667,7 +677,7 @@ end
 ENTER_RECEIVER: Final = Script(
     _RECEIVER_PRELUDE
     + """
-if KEYS[3] and redis.call('EXISTS', KEYS[3]) == 1 then return {'suppressed', 0, 0, 0, 0} end
+if KEYS[3] and is_suppressed(KEYS[3]) then return {'suppressed', 0, 0, 0, 0} end
 local trial_lease, trial_wait, longest = numbers(ARGV, 2, 4)
 local wait, silent, known, trying = 0, 0, 0, {}
 local groups = {group_of(KEYS[2]), ''}
@@ -782,7 +792,7 @@ local SETTLED_WITHIN = HOUR / 2
 for k = 1, #KEYS, 2 do
   local key, provisional = KEYS[k], KEYS[k + 1]
   if not ARGV[at] then
-    if redis.call('EXISTS', key) == 1 then return 0 end
+    if is_suppressed(key) then return 0 end
     break
   end
   local windows, span = tonumber(ARGV[at]), 0
@@ -836,7 +846,7 @@ COUNT_IN_WINDOWS: Final = Script(
     _PRELUDE
     + """
 local id, reply = ARGV[2], {0}
-if redis.call('EXISTS', KEYS[#KEYS]) == 1 then return reply end
+if is_suppressed(KEYS[#KEYS]) then return reply end
 for w = 1, #KEYS - 1 do
   local most, per = tonumber(ARGV[2 * w + 1]), tonumber(ARGV[2 * w + 2])
   redis.call('ZREMRANGEBYSCORE', KEYS[w], '-inf', exact(now - per))

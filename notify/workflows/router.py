@@ -347,7 +347,8 @@ class Router:
         person, channels = evaluation.person, evaluation.workflow.channels
         addresses = [(channel, each) for channel in channels for each in person.recipients(channel)]
         found = self._suppressions.in_force(addresses) if addresses else []
-        evaluation.suppressions = dict(zip(addresses, found, strict=True))
+        own = (each and each.for_tenant(evaluation.run.tenant) for each in found)
+        evaluation.suppressions = dict(zip(addresses, own, strict=True))
 
     def _would_send(self, evaluation: Evaluation) -> bool:
         """Whether any channel is left by the person's addresses and choices, and the conditions."""

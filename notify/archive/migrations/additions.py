@@ -320,6 +320,13 @@ ADDITIONS: Final = (
         name="is_second_try",
         statement="ALTER TABLE notifications ADD COLUMN is_second_try BOOLEAN",
     ),
+    Addition(
+        number=38,
+        table="receipts",
+        kind="column",
+        name="tenant",
+        statement="ALTER TABLE receipts ADD COLUMN tenant TEXT DEFAULT '' NOT NULL",
+    ),
 )
 
 

@@ -14,6 +14,7 @@ from notify.batches.recipient_cells import (
     person_id_cell,
     split_addresses,
 )
+from notify.core.accounts import ACCOUNT_CHANNELS
 from notify.core.changes import ERASED
 from notify.core.channels import CHANNELS, PERSON_ID, RECIPIENT_CHECKS, recipient_kind
 from notify.core.recipient_syntax import trim
@@ -28,6 +29,7 @@ from notify.core.suppression_causes import (
     says_unsubscribe,
     shortened_reason,
 )
+from notify.core.tenant import read_tenant_id
 from notify.core.times import utc
 from notify.directory.suppressions import Suppression, check_scope
 from notify.errors import InvalidNotification
@@ -36,7 +38,17 @@ from notify.operations.suppressions.importing import ImportedSuppression
 from notify.recipients import channel_of, hash_recipient, read_recipient
 from notify.tables import NULLS, Columns, Table, TableRow, cell_text, plain_name
 
-COLUMNS: Final = ("channel", "recipient", "key", "reason", "source", "by", "since", "scope")
+COLUMNS: Final = (
+    "channel",
+    "recipient",
+    "key",
+    "reason",
+    "source",
+    "by",
+    "since",
+    "scope",
+    "tenant",
+)
 # Our name for the recipients' column, and those in the exports of other services.
 _RECIPIENT_HEADINGS: Final = (
     "recipient",
@@ -71,7 +83,7 @@ def import_columns(channel: str | None) -> Columns:
         key="recipient",
         likely_keys=likely_headings(channel or ""),
         known=", ".join(COLUMNS),
-        optional=("channel", "key", "scope", "status"),
+        optional=("channel", "key", "scope", "status", "tenant"),
         # Mailchimp's default columns. Its Address is a postal one.
         rivals=("email_address", "address", "phone_number") if channel in (None, "email") else (),
         # The responses of Postmark's, SES's, Mailgun's and SparkPost's APIs.
@@ -186,6 +198,7 @@ def _entries(
     reason = _one_line(own.get("reason") or _named_cause(own) or cells["reason"])
     scope = cells.get("scope", "").lower() or scope_of(channel, reason, own)
     check_scope(channel, scope)
+    tenant = _tenant(row, channel) if "tenant" in own else ""
     is_exported = "scope" in own and "since" in own
     if channel == "email" and not is_exported:
         reason = _without_servers_words(reason)
@@ -199,10 +212,18 @@ def _entries(
             source=_one_line(cells["source"])[:32],
             by=_one_line(cells["by"])[:64],
             scope=cast("SuppressionScope", scope),
+            tenant=tenant,
             has_own_reason="reason" in own,
         )
         for recipient_key, recipient in recipients.items()
     ]
+
+
+def _tenant(row: TableRow, channel: str) -> str:
+    """Reads the tenant, which need not be stored: an opt-out outlives it."""
+    if channel not in ACCOUNT_CHANNELS:
+        raise InvalidNotification("tenant", f"is only for {', '.join(ACCOUNT_CHANNELS)}")
+    return read_tenant_id(cell_text(row.cells["tenant"]).strip())
 
 
 def _without_servers_words(reason: str) -> str:
@@ -255,7 +276,8 @@ def write_suppressions(entries: Iterable[Suppression], file: TextIO) -> int:
             notes = map(
                 csv_cell, (OPTED_OUT if is_unclear else cause.reason, cause.source, comment)
             )
-            writer.writerow((entry.channel, recipient, key, *notes, utc(cause.since), cause.scope))
+            extent = utc(cause.since), cause.scope, cause.tenant
+            writer.writerow((entry.channel, recipient, key, *notes, *extent))
             count += 1
     return count
 

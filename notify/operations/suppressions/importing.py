@@ -37,11 +37,13 @@ class ImportedSuppression:
     source: str
     by: str
     scope: SuppressionScope = "all"
+    tenant: str = ""
     has_own_reason: bool = True
     """False if the reason comes from the command, so that an earlier import may have another."""
 
     def cause(self, now: datetime) -> SuppressionCause:
         notes = {"reason": self.reason, "source": self.source, "comment": self.by, "origin": IMPORT}
+        notes["tenant"] = self.tenant
         return new_cause(self.channel, scope=self.scope, since=now, opted_out_at=None, **notes)
 
     @property
@@ -98,13 +100,13 @@ def _import(row: ImportedSuppression, narrow: bool, edit: SuppressionEdit) -> li
     is_known = any(_notes(each) == _notes(cause) for each in before)
     if not is_known and edit.add(cause, row.recipient, row.by):
         effects.append(ImportEffect.ADDED)
-        effects += [ImportEffect.LOSES_LOGIN] if row.scope == "all" else []
+        effects += [ImportEffect.LOSES_LOGIN] if row.scope == "all" and not cause.tenant else []
     if wider and narrow:
         edit.lift(wider, row.by)
         effects.append(ImportEffect.NARROWED)
     elif wider:
         effects.append(ImportEffect.NARROWABLE)
-    others = (each for each in before if each not in wider)
+    others = (each for each in before if each not in wider and each.concerns(cause.tenant))
     if row.scope == "optional" and any(each.scope == "all" for each in others):
         effects.append(ImportEffect.STILL_STOPPED)
     return effects
@@ -118,6 +120,7 @@ def _earlier_imports(
     Only their notes tell that. 0.7 and earlier did not mark imported causes.
     """
     imported = [each for each in causes if each.origin and each.source == row.source]
+    imported = [each for each in imported if each.tenant == row.tenant]
     same = [each for each in imported if each.reason == row.reason]
     if not same and not row.has_own_reason:
         same = [each for each in imported if each.reason == DEFAULT_REASON]
@@ -130,5 +133,5 @@ def _earlier_imports(
     ]
 
 
-def _notes(cause: SuppressionCause) -> tuple[str, str, str]:
-    return cause.scope, cause.source, cause.reason
+def _notes(cause: SuppressionCause) -> tuple[str, ...]:
+    return cause.scope, cause.source, cause.reason, cause.tenant

@@ -100,10 +100,17 @@ def lift_causes(
 
 
 def remove_recipient(
-    stores: Stores, channel: str, recipient: str, opt_outs: Collection[str], *, by: str
+    stores: Stores,
+    channel: str,
+    recipient: str,
+    opt_outs: Collection[str],
+    *,
+    by: str,
+    tenant: str | None = None,
 ) -> Lifted:
     """Lifts a recipient's opt-outs of these kinds or, without any, those ``lifted_by_default``.
 
+    With a ``tenant``, only its causes count, and otherwise a kind names only those without one.
     The forms of a number count as one entry.
     """
     stored, forms = stores.suppressions, all_forms(channel, recipient)
@@ -116,7 +123,9 @@ def remove_recipient(
     if not (before := in_force()):
         stored.forget_failures(channel, recipient)
         return Lifted((), ())
-    chosen = [e for e in before if e.kind in opt_outs] if opt_outs else lifted_by_default(before)
+    own = [each for each in before if each.tenant == (tenant or "")]
+    chosen = [each for each in own if each.kind in opt_outs]
+    chosen = chosen if opt_outs else lifted_by_default(own if tenant else before)
     names = {each.name for each in chosen}
     _Lifter(stores, lambda each: each.name in names, by).lift(
         [*filter(None, stored.get_many(pairs))]
@@ -151,7 +160,7 @@ def remove_matching(
 
 def describe_causes(causes: Iterable[SuppressionCause]) -> str:
     """Names causes for people. It quotes no recipient or comment."""
-    return "; ".join(f"since {e.since:%Y-%m-%d}: {e.reason} ({e.source})" for e in causes)
+    return "; ".join(f"since {e.since:%Y-%m-%d}: {e.reason} ({e.got_by})" for e in causes)
 
 
 def overwritten_causes(channel: str, history: Iterable[Change]) -> list[SuppressionCause]:

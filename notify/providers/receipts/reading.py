@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from enum import StrEnum
+from itertools import product
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
@@ -71,10 +72,14 @@ def authorize(
     """
     # The first value of a name is ours: a vendor may append an "id" of its own.
     ours = dict(reversed(parse_qsl(query)))
-    for channel in CHANNELS:
+    # A line break would move a part of the token's text into another field.
+    id, generation, tenant = (
+        ours.get(each, "").replace("\n", " ") for each in ("id", "generation", "tenant")
+    )
+    for channel, own in product(CHANNELS, dict.fromkeys((tenant, ""))):
         for scope in (
-            ReceiptScope(channel, name, ours.get("id", ""), ours.get("generation", "")),
-            ReceiptScope(channel, name),
+            ReceiptScope(channel, name, id, generation, own),
+            ReceiptScope(channel, name, tenant=own),
         ):
             if not settings.receipts.allows(scope, token):
                 continue
@@ -179,6 +184,7 @@ def read_receipt(
         recipient_key=hash_recipient(scope.channel, address) if address else "",
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
+        tenant=scope.tenant,
     )
 
 

@@ -11,12 +11,12 @@ from typing import Any, Final, NamedTuple
 from notify.config import AnyProvider, ProfileProvider, Settings
 from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
-from notify.config.vendor_accounts import on_same_account
 from notify.core.clock import site_now
 from notify.core.keywords import find_button_keyword, find_keyword, keyword_form
 from notify.core.replies import Reply, ReplyText
 from notify.providers.http.answers import first
 from notify.providers.receipts import reply_fields as fields
+from notify.providers.receipts.addressees import Addressee, FindOwner, addressee_of
 from notify.providers.receipts.events import has_values
 from notify.providers.receipts.reading import IgnoredEvent, is_listed, read_time
 from notify.recipients import hash_recipient
@@ -50,7 +50,12 @@ ReplyResult = Reply | ReplyText | IgnoredEvent | UnreadableReply
 
 
 def read_reply(
-    event: Any, provider: AnyProvider, scope: ReceiptScope, settings: Settings, now: datetime
+    event: Any,
+    provider: AnyProvider,
+    scope: ReceiptScope,
+    settings: Settings,
+    now: datetime,
+    find_owner: FindOwner | None = None,
 ) -> list[ReplyResult]:
     """Translates one event into its effect on consent, followed by its text if that is wanted.
 
@@ -70,7 +75,8 @@ def read_reply(
         return []
     if fields.read_field(event, spec.service).lower() not in _SERVICES:
         return [IgnoredEvent.IGNORED]
-    provider = _written_to(event, provider, spec, scope.channel, settings)
+    addressee = addressee_of(event, provider, spec, scope, settings, find_owner)
+    provider = addressee.provider
     scope = scope._replace(provider=provider.name)
     keyword = _find_keyword(event, spec, settings) if fits else None
     is_wanted = provider.replies_callback or not spec.needs_callback
@@ -78,38 +84,9 @@ def read_reply(
         return [IgnoredEvent.IGNORED]
     has_content = has_text or (fits and fields.has_media(event, spec))
     if has_content or keyword:
-        results = _translate(event, provider, spec, scope, settings, keyword, now)
+        results = _translate(event, addressee, spec, scope, settings, keyword, now)
         return results if has_content else results[:1]
     return [UnreadableReply.TEXT if fits and first(event, spec.sender) else UnreadableReply.FORMAT]
-
-
-def _written_to(
-    event: Any, provider: ProfileProvider, spec: ReplySpec, channel: str, settings: Settings
-) -> ProfileProvider:
-    """Returns the provider on the URL's vendor account that a reply names, or else the URL's."""
-    region = settings.texts.default_region
-    for each in on_same_account(settings, channel, provider.name):
-        if isinstance(each, ProfileProvider) and fields.is_addressed_to(
-            event, spec, each.values, region
-        ):
-            return each
-    return provider
-
-
-def _is_for_others(
-    event: Any, provider: ProfileProvider, spec: ReplySpec, scope: ReceiptScope, settings: Settings
-) -> bool:
-    """Whether a reply is withheld because it names a number that no provider has."""
-    # An app at Meta gets the events of all its numbers, and each names its number exactly.
-    if not (provider.only_own_replies or "phone_number_id" in spec.receiver):
-        return False
-    region = settings.texts.default_region
-    siblings = settings.channel(scope.channel).providers
-    return fields.names_receiver(event, spec, provider.values) and not any(
-        isinstance(each, ProfileProvider)
-        and fields.is_addressed_to(event, spec, each.values, region)
-        for each in (provider, *siblings)
-    )
 
 
 def _is_receipt(event: Any, spec: ReplySpec, receipts: ReceiptSpec) -> bool:
@@ -155,14 +132,15 @@ def _find_keyword(event: Any, spec: ReplySpec, settings: Settings) -> _Keyword |
 
 def _translate(
     event: Any,
-    provider: ProfileProvider,
+    addressee: Addressee,
     spec: ReplySpec,
     scope: ReceiptScope,
     settings: Settings,
     keyword: _Keyword | None,
     now: datetime,
 ) -> list[ReplyResult]:
-    region = settings.texts.default_region
+    provider, region = addressee.provider, settings.texts.default_region
+    source = f"{scope.provider}@{addressee.account}" if addressee.account else scope.provider
     text = fields.read_text(event, (*spec.text, *spec.button)) or ""
     payload = fields.read_button_payload(event, spec)
     position, count = (fields.read_count(event, e) for e in (spec.part_number, spec.part_count))
@@ -174,7 +152,8 @@ def _translate(
         return [IgnoredEvent.UNIDENTIFIED]
     id, at = first(event, spec.id), read_time(first(event, spec.at), spec.zone, now)
     effect: Reply | IgnoredEvent = IgnoredEvent.OTHER_REPLY
-    if keyword:
+    # A tenant's URL may get the replies to its other numbers, where a START says nothing.
+    if keyword and (keyword.stop or not (scope.tenant and addressee.is_foreign)):
         effect = Reply(
             channel=scope.channel,
             provider=scope.provider,
@@ -182,11 +161,13 @@ def _translate(
             keyword=keyword.word,
             stop=keyword.stop,
             at=at,
-            identity=_identity(scope.provider, keyword.word, id or at.isoformat()),
+            identity=_identity(source, keyword.word, id or at.isoformat()),
             marketing=keyword.marketing,
             also_for=spec.also_for,
+            tenant=addressee.tenant,
+            receivers=addressee.receivers,
         )
-    if not provider.replies_callback or _is_for_others(event, provider, spec, scope, settings):
+    if not provider.replies_callback or addressee.is_foreign:
         return [effect]
     # Two replies may share a time, and the parts of a long one may share an id.
     distinction = text if partial or not id else ""
@@ -213,7 +194,9 @@ def _translate(
         else None,
         at=at,
         received_at=site_now(),
-        identity=_identity(scope.provider, sender, id or at.isoformat(), distinction),
+        identity=_identity(source, sender, id or at.isoformat(), distinction),
+        tenant=addressee.tenant,
+        receivers=addressee.receivers,
     )
     return [effect, forwarded]
 

@@ -595,6 +595,8 @@ class CauseOfSuppression(_Answer):
     source: str
     since: datetime
     removable: bool
+    tenant: str | None
+    """Set if it stops only this tenant's messages, as a STOP to its own number does."""
 
 
 class SuppressionEntry(_Answer):

@@ -1,13 +1,16 @@
 """``/receipts``: takes the providers' receipts, and answers once RabbitMQ has confirmed them.
 
-Neither Redis nor the archive is asked, because some vendors wait less than a second. The archiver
-finds out later which notification a receipt belongs to. STOP and START replies are queued too, and
-are also applied in Redis at once, so that they work while the archiver is down. The texts of
-replies follow on their own queue, so that a fault there holds up no STOP.
+The archive is not asked, because some vendors wait less than a second. The archiver finds out later
+which notification a receipt belongs to. STOP and START replies are queued too, and are also applied
+in Redis at once, so that they work while the archiver is down. The texts of replies follow on their
+own queue, so that a fault there holds up no STOP.
+
+Redis is read only for tenants' accounts. Without an account's secret, only a STOP is believed, on
+the URL's token alone.
 """
 
 import logging
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -21,7 +24,7 @@ from fastapi.routing import APIRoute
 from notify.broker import Outgoing
 from notify.broker.publisher import publish_outcome
 from notify.broker.topology import RECEIPTS, REPLIES
-from notify.config import AnyProvider, Settings
+from notify.config import AnyProvider, ProfileProvider, Settings
 from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, encode_receipt
@@ -34,6 +37,7 @@ from notify.errors import (
     PublishError,
     Unavailable,
 )
+from notify.providers.receipts.addressees import Owner, providers_at_url
 from notify.providers.receipts.reading import (
     IgnoredEvent,
     answer_handshake,
@@ -44,6 +48,7 @@ from notify.providers.receipts.reading import (
 )
 from notify.providers.receipts.replies import ReplyResult, UnreadableReply, read_reply
 from notify.providers.receipts.signatures import VendorRequest
+from notify.stores.reply_owners import bound_provider, find_owner
 from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
 from notify.web.api.json_outline import outline_of
@@ -105,7 +110,7 @@ async def take_receipts(request: Request) -> Response:
             body=await request.body(),
             received_at=datetime.now(UTC),
         )
-        take = partial(_take, request.app, sent, scope, spec)
+        take = partial(_take_for_account if scope.tenant else _take, request.app, sent, scope, spec)
         challenge = await request.app.state.receipt_keys.call(scope.channel, provider, take)
         if challenge is not None:
             return PlainTextResponse(challenge)
@@ -127,31 +132,65 @@ async def take_receipts(request: Request) -> Response:
     return (PlainTextResponse if isinstance(spec.answer, str) else JSONResponse)(spec.answer)
 
 
-async def _take(
+async def _take_for_account(
     app: FastAPI,
     request: VendorRequest,
     scope: ReceiptScope,
     spec: ReceiptSpec,
     provider: AnyProvider,
 ) -> str | None:
+    """Like ``_take``, at the URL of a tenant's account."""
+    if not isinstance(provider, ProfileProvider):
+        raise ForgedReceipt("secret")
+    take, stores = partial(_take, app, request, scope, spec), app.state.services.stores
+    try:
+        bound = await run_in_threadpool(bound_provider, stores, provider, scope.tenant)
+    except (ConfigError, LedgerUnavailable) as error:
+        if spec.handshake is not None and not request.body:
+            raise
+        is_signed = spec.secret in provider.tenant_secrets
+        return await take(provider, only_stops=is_signed, otherwise=error)
+    return await take(bound or provider, only_stops=bound is None)
+
+
+async def _take(
+    app: FastAPI,
+    request: VendorRequest,
+    scope: ReceiptScope,
+    spec: ReceiptSpec,
+    provider: AnyProvider,
+    *,
+    only_stops: bool = False,
+    otherwise: Exception | None = None,
+) -> str | None:
     """Returns when all receipts in the request are confirmed, and counts its events.
 
-    If the request only verifies the URL, it returns the response to that.
+    If the request only verifies the URL, it returns the response to that. With
+    ``only_stops``, any other event is left out, and then ``otherwise`` is raised, if it is given.
     """
     if (challenge := answer_handshake(request, provider, spec)) is not None:
         return challenge
     services = app.state.services
-    read = partial(_read, services.settings, request, scope, provider, spec)
+    read = partial(_read, services, request, scope, provider, spec)
     # SNS's certificates and confirmations need requests of our own.
     is_quick = len(request.body) <= _SMALL_BODY and spec.format != "sns"
-    results = read() if is_quick else await run_in_threadpool(read)
+    results = (
+        read()
+        if is_quick and not _looks_up(services.settings, scope)
+        else await run_in_threadpool(read)
+    )
+    is_incomplete = only_stops and any(map(_needs_signature, results))
+    if is_incomplete:
+        results = [IgnoredEvent.IGNORED if _needs_signature(each) else each for each in results]
     # This comes first because some vendors do not repeat a reply that RabbitMQ fails to take.
-    if replies := [each for each in results if isinstance(each, Reply)]:
+    if replies := [each for each in results if isinstance(each, Reply) and not each.receivers]:
         await run_in_threadpool(_apply_replies, services, replies)
     for exchange, types in ((RECEIPTS, (DeliveryReceipt, Reply)), (REPLIES, (ReplyText,))):
         if events := [each for each in results if isinstance(each, types)]:
             kind = exchange, scope.channel, scope.provider
             await app.state.group_commit.join(kind, events, partial(_publish, services, exchange))
+    if is_incomplete and otherwise:
+        raise otherwise
     for result in results:
         if isinstance(result, ReplyText):  # another result stands for the same event
             continue
@@ -167,8 +206,28 @@ async def _take(
     return None
 
 
+def _looks_up(settings: Settings, scope: ReceiptScope) -> bool:
+    """Whether a reply at this URL may need the index of tenants' numbers."""
+    if scope.id or scope.tenant:
+        return False
+    providers = settings.channel(scope.channel).providers
+    return any(each.has_accounts for each in providers) and any(
+        each.has_accounts for each in providers_at_url(settings, scope.channel, scope.provider)
+    )
+
+
+def _needs_signature(result: DeliveryReceipt | ReplyResult) -> bool:
+    if isinstance(result, Reply):
+        return not result.stop
+    return (
+        result.keyword != "stop"
+        if isinstance(result, ReplyText)
+        else isinstance(result, DeliveryReceipt)
+    )
+
+
 def _read(
-    settings: Settings,
+    services: Services,
     request: VendorRequest,
     scope: ReceiptScope,
     provider: AnyProvider,
@@ -176,10 +235,22 @@ def _read(
 ) -> list[DeliveryReceipt | ReplyResult]:
     if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
         raise ProblemError("too-large", f"the body has more than {exceeded}")
-    now = request.received_at
+    settings, now = services.settings, request.received_at
+    outage: LedgerUnavailable | None = None
+
+    def find(providers: Sequence[ProfileProvider], numbers: Sequence[str]) -> Owner | None:
+        """Waits for Redis only once, however many replies the request has."""
+        nonlocal outage
+        if outage is None:
+            try:
+                return find_owner(services.stores, scope.channel, providers, numbers)
+            except LedgerUnavailable as error:
+                outage = error
+        raise outage
+
     results: list[DeliveryReceipt | ReplyResult] = []
     for event in read_events(request, provider, spec):
-        reply = read_reply(event, provider, scope, settings, now)
+        reply = read_reply(event, provider, scope, settings, now, find)
         results += reply or [read_receipt(event, spec, scope, now)]
     return results
 

@@ -16,11 +16,12 @@ from notify.core.suppression_causes import EARLIER, lifted_by_default
 from notify.core.times import micros
 from notify.directory.stop_replies import EARLIER_STOPS_OF
 from notify.directory.suppressions import Suppression, check_scope
-from notify.errors import LedgerUnavailable
+from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
 from notify.operations.suppressions.removal import describe_causes, lift_causes
 from notify.recipients import mask
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey, key_with
+from notify.web.api.inputs import TenantId
 from notify.web.api.models import (
     CauseOfSuppression,
     NewSuppression,
@@ -38,6 +39,7 @@ router = APIRouter(prefix="/v1/suppressions", tags=["suppressions"], route_class
 ManagingKey = Annotated[ApiKey, key_with("suppressions")]
 _UNKNOWN: Final = "No suppression has this id; it may have been removed or replaced"
 _REASON: Final = "Lifts only the causes with this reason, such as `recipient_refused` for a bounce."
+_TENANT: Final = "Lifts only the causes that name this tenant."
 _PROTECTED: Final = "Only an operator or the recipient can remove a STOP or a complaint"
 
 
@@ -119,6 +121,7 @@ def remove_suppression(
     key: ManagingKey,
     services: ServicesDep,
     reason: Annotated[str | None, Query(min_length=1, max_length=32, description=_REASON)] = None,
+    tenant: Annotated[TenantId | None, Query(description=_TENANT)] = None,
 ) -> None:
     """Lifts the causes of a suppression, or those with a reason, and records that in the audit log.
 
@@ -127,11 +130,17 @@ def remove_suppression(
     """
     found, by, stores = _find(id, key, services), f"api:{key.name}", services.stores
     causes = [each for each in found.causes if reason in (None, each.reason)]
+    causes = [each for each in causes if tenant in (None, each.tenant)]
     if not causes:
-        raise ProblemError("not-found", "The suppression has no cause with this reason")
+        named = "reason" if tenant is None else "tenant and reason" if reason else "tenant"
+        raise ProblemError("not-found", f"The suppression has no cause with this {named}")
     if any(each.protected for each in causes):
         raise ProblemError("not-allowed", _PROTECTED)
     causes = causes if reason else lifted_by_default(causes)
+    if tenant is None and len({each.tenant for each in causes}) > 1:
+        causes = [each for each in causes if not each.tenant]
+    if not causes:
+        raise InvalidNotification("tenant", "is required, because the causes concern several")
     subject = f"{found.channel} {mask(found.recipient)}"
     note_action(stores.database, by, "suppression remove", subject, describe_causes(causes))
     lift_causes(stores, found, {each.name for each in causes}, by=by)
@@ -185,6 +194,7 @@ def _entry(suppression: Suppression) -> SuppressionEntry:
                 source=each.source,
                 since=each.since,
                 removable=not each.protected,
+                tenant=each.tenant or None,
             )
             for each in suppression.causes
         ],

@@ -21,6 +21,7 @@ from notify.batches.replay_rules import (
 )
 from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
+from notify.core.labels import InternalLabels
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
 from notify.core.runs import HistoryKind
@@ -123,6 +124,8 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
     events = timeline(story, replies_to(story, services.stores.records))
     if any(each.response for each in events) and is_secret_story(story, services.stores):
         events = [replace(each, response="") for each in events]  # It may quote the secret.
+    suppression = stored.get_by_key(record.channel, record.recipient_key) if record else None
+    tenant = InternalLabels(story.details.labels).tenant
     return render(
         request,
         "notification.html",
@@ -133,7 +136,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         advice=advise(
             Standstills(services.stores, services.schedules).added_to(story), datetime.now(UTC)
         ),
-        suppression=record and stored.get_by_key(record.channel, record.recipient_key),
+        suppression=suppression if suppression and suppression.for_tenant(tenant) else None,
         interrupted=_interrupted_replay(services, story),
         failed=concerning_failures(story),
         remarks=[*(fan_out_remarks(story) if broadcast else unwanted_remarks(story))],

@@ -1,7 +1,7 @@
 """Short names and readable numbers for the console's pages."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from itertools import count
 from typing import Final
 
@@ -98,12 +98,14 @@ def remedy(cause: str) -> str:
     return _REMEDIES.get(cause, advice)
 
 
-def stops(scope: SuppressionScope, causes: Iterable[SuppressionCause]) -> str:
+def stops(scope: SuppressionScope, causes: Sequence[SuppressionCause]) -> str:
     """Says in a few words what a suppression stops."""
+    tenants = dict.fromkeys(each.tenant for each in causes if each.scope == causes[0].scope)
+    whose = "" if "" in tenants or not tenants else f" of tenant {', '.join(tenants)}"
     if scope == "all":
-        return "Everything"
+        return f"Everything{whose}"
     is_marketing = all(each.kind is CauseKind.MARKETING for each in causes)
-    return "Marketing" if is_marketing else "Optional messages"
+    return f"Marketing{whose}" if is_marketing else f"Optional messages{whose}"
 
 
 def suppression_note(comment: str) -> str:

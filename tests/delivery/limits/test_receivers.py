@@ -141,7 +141,8 @@ def test_a_suppressed_one_gets_nothing_whatever_else_holds(
     receivers: Receivers, driver: LimitsDriver
 ) -> None:
     receivers.report(A, "busy", 300)
-    driver.raw.set(f"{driver.prefix}:bar", "1", ex=60)
+    driver.raw.hset(f"{driver.prefix}:bar", "reason", "requested")
+    driver.raw.expire(f"{driver.prefix}:bar", 60)
     answer = receivers.limits.enter_receiver(A, lease=30, unless=f"{driver.prefix}:bar")
     assert answer.suppressed
 

@@ -92,7 +92,8 @@ def test_a_group_of_reservations_gets_what_they_get_in_turn(limits, priority, lo
     def reserve_all(run):
         prefix, settings = f"t{uuid4().hex[:8]}", LimitSettings.model_validate(limits)
         own = Limits(shared, prefix=prefix, clock=lambda: 2e9, chance=lambda: 0.5)
-        shared.client.set(f"{prefix}:stop-4", 1, ex=60)
+        shared.client.hset(f"{prefix}:stop-4", "reason", "requested")
+        shared.client.expire(f"{prefix}:stop-4", 60)
         reserve = partial(own.reserve, ACCOUNT, settings, priority=priority, lease=60)
         calls = [partial(reserve, cost=1 + n % 3, unless=f"{prefix}:stop-{n}") for n in range(40)]
         answers = [replace(e, token="") if isinstance(e, Granted) else e for e in run(*calls)]

@@ -148,7 +148,7 @@ def enter_urls(sandbox: Sandbox, settings: Settings) -> None:
     if "sms" in settings.channels:
         sandbox.post_replies_to(*replies_urls(settings))
     if "whatsapp" in settings.channels:
-        sandbox.post_whatsapp_to(replies_urls(settings, "whatsapp")[0])
+        sandbox.post_whatsapp_to(*replies_urls(settings, "whatsapp"))
 
 
 def callback_events(received: Iterable[Received]) -> list[dict[str, Any]]:

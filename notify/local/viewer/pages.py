@@ -167,7 +167,7 @@ def reply(
         raise NotFound("this message cannot be answered")
     sender = received.recipient
     record_action(request, "sandbox reply", f"to message {number}", f"from {mask(sender)}")
-    feed.sandbox.reply(sender, text, channel=received.channel)
+    feed.sandbox.reply(sender, text, channel=received.channel, to=received.sender)
     return redirect(url("/sandbox", show=number), f"{mask(sender)} has replied.")
 
 

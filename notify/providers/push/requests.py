@@ -31,17 +31,19 @@ def push_values(notification: Notification) -> dict[str, Any]:
 
 
 def for_sandbox(
-    request: Request, sandbox: str, notification: Notification | None = None
+    request: Request, sandbox: str, notification: Notification | None = None, provider: str = ""
 ) -> Request:
     """Addresses a request to the sandbox's ``/CHANNEL/HOST/PATH``.
 
-    Two more headers tell the sandbox what the services themselves never learn, so that tests can
-    look up a request by its device's address and its id.
+    More headers tell the sandbox what the services themselves never learn, so that tests can
+    look up a request by its device's address and its id, and WhatsApp's receipts find their URL.
     """
     url, headers = urlsplit(request.url), dict(request.headers)
     if notification is not None:
         headers["X-Sandbox-Recipient"] = quote(notification.recipient)
         headers["X-Sandbox-Id"] = notification.id
+        if notification.channel == "whatsapp":
+            headers["X-Sandbox-Provider"] = provider
     # Quoted, so that ".." in the path cannot lead to another route of the sandbox.
     target = quote(f"{url.hostname}{url.path}", safe="")
     channel = notification.channel if notification else "push"

@@ -73,21 +73,32 @@ class ReceiptSender:
         self._stopping = stopping
         self.posted: list[PostedReceipt] = []
         self.replies_urls: tuple[str, ...] = ()
-        self.whatsapp_url = ""
-        self._latest_urls: dict[str, str] = {}
+        self.whatsapp_urls: tuple[str, ...] = ()
+        # By channel, recipient and sender, or "" for any: the latest URL for replies and sender.
+        self._latest: dict[tuple[str, str, str], tuple[str, str]] = {}
+
+    def whatsapp_url(self, provider: str) -> str:
+        """Returns the URL of this provider, or else of the first."""
+        own = (each for each in self.whatsapp_urls if each.split("/")[-2:-1] == [provider])
+        return next(own, next(iter(self.whatsapp_urls), ""))
 
     def reply(self, sender: str, text: str, fields: Mapping[str, object]) -> None:
-        """Posts a reply through the provider of the number's latest SMS, or else through the first.
+        """Posts a reply to the number's latest message, or else through the first provider.
 
-        With the field ``channel`` "whatsapp", it goes to ``whatsapp_url``. Raises ``InvalidInput``
-        unless it is taken.
+        The field ``to`` chooses among that message's senders, and ``channel`` may be "whatsapp".
+        Raises ``InvalidInput`` unless it is taken.
         """
-        url = self._latest_urls.get(sender)
-        if url is None or url not in self.replies_urls:
-            url = next(iter(self.replies_urls), "")
+        channel = "whatsapp" if fields.get("channel") == "whatsapp" else "sms"
+        urls = self.whatsapp_urls if channel == "whatsapp" else self.replies_urls
+        wanted = str(fields.get("to") or "")
+        latest = self._latest.get((channel, sender, ""), ("", ""))
+        url, to = self._latest.get((channel, sender, wanted), latest)
+        url, to = url if url in urls else next(iter(urls), ""), wanted or to
         body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text, **fields}
-        if fields.get("channel") == "whatsapp":
-            url, body = self.whatsapp_url, reply_event(sender, text, fields.get("button_payload"))
+        if channel == "whatsapp":
+            body = reply_event(sender, text, fields.get("button_payload"), to)
+        elif to:
+            body["to"] = to
         if not url.startswith("http://"):
             raise InvalidInput("no URL for replies is set; notify up sets it for its SMS provider")
         if (status := _post_json(url, body)) != 200:
@@ -100,9 +111,11 @@ class ReceiptSender:
         """
         if not url.startswith("http://"):
             return
-        for each in self.replies_urls:  # a provider's URLs differ only in their last part
+        # A provider's URLs differ only in their last part.
+        for each in self.whatsapp_urls if text.channel == "whatsapp" else self.replies_urls:
             if each.rpartition("/")[0] == url.rpartition("/")[0]:
-                self._latest_urls[text.recipient] = each
+                for sender in ("", text.sender):
+                    self._latest[text.channel, text.recipient, sender] = each, text.sender
         tried = Event()
 
         def post_all() -> None:

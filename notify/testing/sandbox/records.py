@@ -19,7 +19,10 @@ PAGE: Final = 2000
 
 @dataclass(frozen=True, kw_only=True)
 class Received:
-    """One request, and the answer chosen for it. Header names are lower case."""
+    """One request, and the answer chosen for it. Header names are lower case.
+
+    ``sender`` is what an SMS names as that, or the id of a WhatsApp message's number.
+    """
 
     channel: Channel
     recipient: str
@@ -32,6 +35,7 @@ class Received:
     accepted: bool
     answered: str
     attempt_no: int = 0
+    sender: str = ""
 
     def to_json(self) -> dict[str, object]:
         """Returns the record as JSON data."""

@@ -85,9 +85,9 @@ class Sandbox:
         """
         self._gateway.receipts.replies_urls = (url, *others)
 
-    def post_whatsapp_to(self, url: str) -> None:
+    def post_whatsapp_to(self, url: str, *others: str) -> None:
         """Like ``post_replies_to``, for WhatsApp's receipts and replies."""
-        self._gateway.receipts.whatsapp_url = url
+        self._gateway.receipts.whatsapp_urls = (url, *others)
 
     def reply(self, sender: str, text: str, **fields: str | int) -> None:
         """Answers an SMS as the number ``sender``. Returns when Notify has taken the reply.

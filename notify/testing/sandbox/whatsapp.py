@@ -56,16 +56,20 @@ def status_event(recipient: str, id: str, status: str) -> dict[str, Any]:
     return _webhook("statuses", {**event, "biz_opaque_callback_data": id, **errors})
 
 
-def reply_event(sender: str, text: str, payload: object = None) -> dict[str, Any]:
-    """Returns the webhook for a typed reply or, with a ``payload``, for a tapped button."""
+def reply_event(sender: str, text: str, payload: object = None, to: str = "") -> dict[str, Any]:
+    """Returns the webhook for a typed reply or, with a ``payload``, for a tapped button.
+
+    ``to`` is the id of the number that gets it.
+    """
     content: dict[str, Any] = {"type": "text", "text": {"body": text}}
     if payload is not None:
         content = {"type": "button", "button": {"text": text, "payload": payload}}
-    return _webhook("messages", {"from": sender.removeprefix("+"), **content})
+    return _webhook("messages", {"from": sender.removeprefix("+"), **content}, to)
 
 
-def _webhook(kind: str, event: Mapping[str, Any]) -> dict[str, Any]:
+def _webhook(kind: str, event: Mapping[str, Any], to: str = "") -> dict[str, Any]:
     # With whole seconds, as Meta has them, a START could have the time of its STOP.
     item = {"id": f"wamid.{uuid4().hex}", "timestamp": str(time.time()), **event}
-    change = {"value": {"messaging_product": "whatsapp", kind: [item]}}
+    metadata = {"metadata": {"phone_number_id": to}} if to else {}
+    change = {"value": {"messaging_product": "whatsapp", **metadata, kind: [item]}}
     return {"object": "whatsapp_business_account", "entry": [{"changes": [change]}]}

@@ -3,7 +3,7 @@
 import os
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -64,7 +64,10 @@ def read_options(form: Form, settings: Sequence[str], secrets: Sequence[str]) ->
             raise UsageError(f"--set {name}: is a secret; use {option_for(key)}")
         if key in ("name", "type", "profile") or key.partition(".")[0] not in fields:
             known = ", ".join(value_keys) or "no values"
-            raise UsageError(f"--set {name}: cannot be set; {form.kind} takes {known}")
+            general = ", ".join(each for each in _general_keys(fields) if each not in value_keys)
+            raise UsageError(
+                f"--set {name}: cannot be set; {form.kind} takes {known}, and the keys {general}"
+            )
         answers[key] = _value(form, key, text)
     if not all("=" in each for each in secrets):
         raise UsageError("--secret: must be NAME=FILE, never the secret itself")
@@ -76,6 +79,12 @@ def read_options(form: Form, settings: Sequence[str], secrets: Sequence[str]) ->
     if sum(is_secret(key) and source == "-" for key, source in answers.items()) > 1:
         raise UsageError("--secret: only one secret can come from standard input")
     return answers
+
+
+def _general_keys(fields: Iterable[str]) -> list[str]:
+    """The keys of a provider's table that ``--set`` takes, such as ``applications``."""
+    fixed = ("name", "type", "profile", "values", "secrets")
+    return sorted(each for each in fields if each not in fixed and not is_secret(each))
 
 
 def read_secret(key: str, source: str) -> SecretStr | str:

@@ -4,7 +4,7 @@ import json
 
 import click
 
-from notify.cli.context import Context, echo, json_option, pass_context
+from notify.cli.context import Context, echo, json_option, pass_context, warn
 from notify.cli.tables import show_rows
 from notify.config import load_settings, settings_directory
 from notify.config.load import misspelt_variables
@@ -15,7 +15,7 @@ from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.errors import ConfigError, UsageError
 from notify.operations.sequences.checks import check_sequences
-from notify.operations.site_export import export_site
+from notify.operations.site_export import channels_only_locally, export_site
 from notify.providers.empty_values import empty_value_warnings
 from notify.providers.http.libcurl import libcurl_problems
 from notify.providers.push.key_check import push_key_problems
@@ -102,6 +102,11 @@ def export(context: Context) -> None:
     With it, the light client's FakeClient(site=FILE) refuses misspelled names as the API does.
     """
     echo(json.dumps(export_site(context.settings, context.templates), indent=2))
+    if names := channels_only_locally(context.settings, context.templates):
+        warn(
+            f"the export includes {', '.join(names)}, as under notify up, because workflows need"
+            " that; before you deploy, move those files from channels/optional to channels"
+        )
 
 
 @config.command()

@@ -19,6 +19,7 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.tables import show_fields, show_rows
+from notify.cli.tenant_account import account
 from notify.core.person import ALL_CHANNELS
 from notify.core.tenant import TENANT_FIELDS, Tenant
 from notify.errors import NotFound
@@ -32,6 +33,9 @@ def tenant() -> None:
     A tenant gives a run its branding, sender and default preferences. "notify send person ID
     --tenant TENANT" uses one, and "notify find notify.tenant=TENANT" lists its notifications.
     """
+
+
+tenant.add_command(account)
 
 
 def _tenants(context: Context) -> Tenants:

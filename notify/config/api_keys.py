@@ -38,6 +38,7 @@ KeyScope = Literal[
     "secrets",
     "schedules",
     "content",
+    "accounts",
 ]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
@@ -77,7 +78,8 @@ class ApiKey(Strict):
     tenants (read, change and delete tenants), topics (manage subscribers), broadcast,
     endpoints (manage them, and send events), secrets (read an endpoint's secret),
     schedules (manage the application's recurring schedules),
-    content (read the kept content of the application's sent messages)."""
+    content (read the kept content of the application's sent messages),
+    accounts (manage tenants' accounts at providers, without reading their secrets)."""
     channels: tuple[ChannelName, ...] | None = None
     """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)

@@ -8,10 +8,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from notify.config import Settings
+from notify.config import ProfileProvider, Settings
 from notify.config.sequences import SEQUENCE_NAME, load_sequence, sequence_names, sequence_path
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.person import TO_FIELDS
+from notify.core.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.runs import require_workflow
 from notify.operations.people.preferences import categories_with_defaults
@@ -29,11 +30,21 @@ def export_site(settings: Settings, templates: Templates) -> dict[str, Any]:
         raise ConfigError(["application.channels: export the site's configuration instead"])
     return {
         "notify_site": _VERSION,
-        "channels": sorted(settings.channels),
+        "channels": sorted({*settings.channels, *channels_only_locally(settings, templates)}),
         "address_channels": sorted(ADDRESS_CHANNELS),
         "preference_channels": sorted(PREFERENCE_CHANNELS),
         "to_fields": sorted(TO_FIELDS),
         "one_phone": True,  # for the fake client of 0.9.0
+        "account_providers": {
+            each.name: {
+                "channel": name,
+                "values": sorted(each.tenant_values),
+                "secrets": sorted(each.tenant_secrets),
+            }
+            for name, channel in sorted(settings.channels.items())
+            for each in channel.providers
+            if isinstance(each, ProfileProvider) and each.has_accounts
+        },
         "callbacks": sorted(settings.callbacks),
         "categories": categories_with_defaults(settings, templates, None),
         "templates": {name: _template(templates.get(name)) for name in templates.names()},
@@ -42,6 +53,14 @@ def export_site(settings: Settings, templates: Templates) -> dict[str, Any]:
             for name in filter(SEQUENCE_NAME.fullmatch, sequence_names(settings.directory))
         },
     }
+
+
+def channels_only_locally(settings: Settings, templates: Templates) -> list[str]:
+    """Returns the channels that the site's workflows need, and only ``notify up`` has."""
+    workflows = [*filter(None, (templates.get(name).workflow for name in templates.names()))]
+    needed = {name for each in workflows for name in (PERSON, *each.channels)}
+    folder = settings.directory / "channels" / "optional"
+    return sorted(e for e in needed - {*settings.channels} if (folder / f"{e}.toml").is_file())
 
 
 def _sequence(directory: Path, name: str, templates: Templates) -> dict[str, Any]:

@@ -16,12 +16,13 @@ ALL = sorted(runbook_paths().values())
 MANUAL = ROOT / "ops" / "guides" / "README.md"
 GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
 VENDORS = sorted(REFERENCE.glob("vendors/*.md"))
-# The index, the tutorial, which has its own test, and the pages that only explain.
+# The index, the pages that have their own tests, and those that only explain.
 WITHOUT_COMMANDS = [
     MANUAL,
     MANUAL.with_name("tutorial.md"),
     *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
     *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "second-tries.md")),
+    MANUAL.with_name("tenant-accounts.md"),
 ]
 PAGES = [*ALL, *GUIDES]
 

@@ -1,12 +1,13 @@
 """``Accounts``: tenants' own accounts at providers, for Python, the command line and the API."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Final, Literal
 
 from notify.config.accounts import account_provider, bind, check_account, misfit, numbers_in
 from notify.config.providers import ProfileProvider
+from notify.config.receipts import ReceiptScope
 from notify.core.accounts import HEALTHY, AccountHealth, AccountValues, StoredAccount
 from notify.core.clock import site_now
 from notify.core.tenant import Tenant, read_tenant_id, unknown_tenant_text
@@ -36,6 +37,8 @@ class Account:
     state: Literal["ok", "failing"]
     changed_at: datetime
     problem: str | None = None
+    receipts_url: str | None = field(default=None, repr=False)
+    """Where the vendor posts its receipts and replies, if the site takes any."""
 
 
 class Accounts(DirectoryEditor):
@@ -188,7 +191,16 @@ class Accounts(DirectoryEditor):
             state="failing" if problem or health.is_failing else "ok",
             changed_at=instant(stored.changed_at),
             problem=problem,
+            receipts_url=self._receipts_url(tenant, stored),
         )
+
+    def _receipts_url(self, tenant: str, stored: StoredAccount) -> str | None:
+        found = account_provider(self._settings, stored.provider)
+        if self._dry_run or found is None or found[1].receipt_spec is None:
+            return None
+        scope = ReceiptScope(found[0], stored.provider, tenant=tenant if stored.has_secrets else "")
+        address = self._settings.receipts.address(scope)
+        return address.url if address else None
 
     def _tenant(self, id: str) -> Tenant:
         """Reads a tenant. During a restore, Redis may have an outdated one, or none."""

@@ -6,6 +6,7 @@ from fastapi import FastAPI
 
 from notify.telemetry.tracing import span_source
 from notify.web.api import (
+    accounts,
     alertmanager,
     broadcasts,
     browser_scripts,
@@ -81,6 +82,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(people.router)
     app.include_router(categories.router)
     app.include_router(tenants.router)
+    app.include_router(accounts.router)
     app.include_router(endpoints.router)
     app.include_router(topics.router)
     app.include_router(broadcasts.router)

@@ -178,6 +178,40 @@ def endpoint_disabled(
     """Posted to the application that sent the event, whatever its callback's `events` are."""
 
 
+class FailingAccount(BaseModel):
+    """A tenant's account at a provider was denied, or has failed three times in a row."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str
+    """The message whose failure has shown it."""
+    state: Literal["account_failing"]
+    sequence: Literal[0]
+    at: datetime
+    channel: str
+    provider: str
+    reason: str = Field(examples=["provider_denied"])
+    tenant: str
+
+
+class FailingAccountBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["account.failing"]
+    timestamp: datetime
+    data: FailingAccount
+
+
+@router.post("account-failing", response_class=Response, response_description=_ACKNOWLEDGED)
+def account_failing(
+    body: FailingAccountBody,
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
+) -> None:
+    """Posted once to the message's callback, whatever that callback's `events` are."""
+
+
 class AcknowledgedEvent(BaseModel):
     """Somebody has acknowledged a sequence. The event has no recipient."""
 
@@ -246,8 +280,8 @@ class SmsReply(BaseModel):
     keyword: Literal["stop", "start"] | None
     """Set if Notify has taken the reply as an opt-out or an opt-in."""
     in_reply_to: str | None
-    """The id of the latest SMS to the number through this provider, if it named this callback.
-    An undelivered SMS does not count."""
+    """The id of the latest SMS to the number through this provider or account, if it named this
+    callback. An undelivered SMS does not count."""
     labels: dict[str, str]
     """The labels of the SMS `in_reply_to`."""
     to: str | None = None
@@ -263,6 +297,8 @@ class SmsReply(BaseModel):
     button_payload: str | None = None
     """Set if the person tapped a button or a list item, whose label is the text: the value that
     the sender gave it, which may be empty."""
+    tenant: str | None = None
+    """Only present if the reply came to a tenant's own account."""
 
 
 class SmsReplyBody(BaseModel):

@@ -1,4 +1,4 @@
-"""Tenants: their settings, their endpoints, and the latest deliveries to each."""
+"""Tenants: their settings, their accounts, their endpoints, and the latest deliveries to each."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -13,8 +13,9 @@ from notify.core.kinds import Kind
 from notify.core.labels import ENDPOINT_LABEL
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.errors import ConfigError, StoreUnavailable
+from notify.errors import ConfigError, LedgerUnavailable, StoreUnavailable
 from notify.lookup.deliveries import Delivery, DeliveryAttempt, list_deliveries
+from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.endpoints import Endpoints
 from notify.operations.tenants.tenants import Tenants
 from notify.stores import Stores
@@ -44,6 +45,9 @@ def show_tenant(request: Request, services: ServicesDep, user: Viewer, id: str) 
     tenant = Tenants.on(stores, by="console").get(id)
     with suppress(ConfigError):
         endpoints = Endpoints.on(stores, by="console").list(id)
+    accounts = None
+    with suppress(LedgerUnavailable):  # during a restore
+        accounts = Accounts.on(stores, by="console").list(id)
     causes, sendable = {}, set[str]()
     with suppress(StoreUnavailable):
         stored = {each.id: each for each in stores.endpoints.of_tenant(tenant.id)}
@@ -61,6 +65,7 @@ def show_tenant(request: Request, services: ServicesDep, user: Viewer, id: str) 
         request,
         "tenant.html",
         tenant=tenant,
+        accounts=accounts,
         endpoints=endpoints,
         deliveries=deliveries,
         causes=causes,

@@ -471,6 +471,58 @@ export interface paths {
         patch: operations["change_tenant"];
         trace?: never;
     };
+    "/v1/tenants/{id}/accounts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List Accounts
+         * @description Lists a tenant's accounts on the key's channels.
+         */
+        get: operations["list_accounts"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/tenants/{id}/accounts/{provider}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Account
+         * @description Returns a tenant's account at a provider.
+         */
+        get: operations["get_account"];
+        /**
+         * Put Account
+         * @description Stores the account through which a stored tenant sends, also the messages that wait.
+         *
+         *     A number that another tenant or provider has is refused.
+         */
+        put: operations["put_account"];
+        post?: never;
+        /**
+         * Delete Account
+         * @description Deletes an account. Its queued messages fail, and later ones use the other providers.
+         *
+         *     Whoever has replied STOP to it still gets none of the tenant's messages.
+         */
+        delete: operations["delete_account"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/tenants/{id}/endpoints": {
         parameters: {
             query?: never;
@@ -1133,6 +1185,26 @@ export interface webhooks {
         patch?: never;
         trace?: never;
     };
+    "account-failing": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Account Failing
+         * @description Posted once to the message's callback, whatever that callback's `events` are.
+         */
+        post: operations["account_failingaccount_failing_post"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "sequence-acknowledged": {
         parameters: {
             query?: never;
@@ -1258,6 +1330,31 @@ export interface components {
              * @description What may keep a step from arriving, such as a role that names no stored person.
              */
             warnings?: string[];
+        };
+        /** AccountFields */
+        AccountFields: {
+            /**
+             * Values
+             * @description By the names in the provider's `tenant_values`. They replace the stored ones.
+             * @example {
+             *       "sender": "+15005550006"
+             *     }
+             */
+            values?: {
+                [key: string]: string;
+            };
+            /**
+             * Secrets
+             * @description By the names in its `tenant_secrets`. Without this field, the stored ones stay.
+             */
+            secrets?: {
+                [key: string]: string;
+            } | null;
+        };
+        /** AccountList */
+        AccountList: {
+            /** Accounts */
+            accounts: components["schemas"]["TenantAccount"][];
         };
         /**
          * AcknowledgedBy
@@ -1668,6 +1765,11 @@ export interface components {
             since: string;
             /** Removable */
             removable: boolean;
+            /**
+             * Tenant
+             * @description Set if it stops only this tenant's messages, as a STOP to its own number does.
+             */
+            tenant: string | null;
         };
         /** ChangedSubscribers */
         ChangedSubscribers: {
@@ -2045,6 +2147,60 @@ export interface components {
              * @description The redirects that count as success.
              */
             success_codes: number[];
+        };
+        /**
+         * FailingAccount
+         * @description A tenant's account at a provider was denied, or has failed three times in a row.
+         */
+        FailingAccount: {
+            /**
+             * Id
+             * @description The message whose failure has shown it.
+             */
+            id: string;
+            /**
+             * State
+             * @constant
+             */
+            state: "account_failing";
+            /**
+             * Sequence
+             * @constant
+             */
+            sequence: 0;
+            /**
+             * At
+             * Format: date-time
+             */
+            at: string;
+            /** Channel */
+            channel: string;
+            /** Provider */
+            provider: string;
+            /**
+             * Reason
+             * @example provider_denied
+             */
+            reason: string;
+            /** Tenant */
+            tenant: string;
+        };
+        /**
+         * FailingAccountBody
+         * @description An event in the format of Standard Webhooks.
+         */
+        FailingAccountBody: {
+            /**
+             * Type
+             * @constant
+             */
+            type: "account.failing";
+            /**
+             * Timestamp
+             * Format: date-time
+             */
+            timestamp: string;
+            data: components["schemas"]["FailingAccount"];
         };
         /**
          * FieldError
@@ -4154,8 +4310,8 @@ export interface components {
             keyword: ("stop" | "start") | null;
             /**
              * In Reply To
-             * @description The id of the latest SMS to the number through this provider, if it named this callback.
-             *     An undelivered SMS does not count.
+             * @description The id of the latest SMS to the number through this provider or account, if it named this
+             *     callback. An undelivered SMS does not count.
              */
             in_reply_to: string | null;
             /**
@@ -4197,6 +4353,11 @@ export interface components {
              *     the sender gave it, which may be empty.
              */
             button_payload?: string | null;
+            /**
+             * Tenant
+             * @description Only present if the reply came to a tenant's own account.
+             */
+            tenant?: string | null;
         };
         /**
          * SmsReplyBody
@@ -4675,6 +4836,46 @@ export interface components {
             required: boolean;
             /** Sample */
             sample: unknown;
+        };
+        /**
+         * TenantAccount
+         * @description A tenant's own account at a provider, without its secrets.
+         */
+        TenantAccount: {
+            /** Tenant */
+            tenant: string;
+            /** Provider */
+            provider: string;
+            /** Channel */
+            channel: string;
+            /** Values */
+            values: {
+                [key: string]: string;
+            };
+            /** Secret Names */
+            secret_names: string[];
+            /**
+             * State
+             * @description `failing` after a denial or three failures in a row, until a success or the next `PUT`.
+             * @enum {string}
+             */
+            state: "ok" | "failing";
+            /**
+             * Problem
+             * @description Why it cannot be used at all: it cannot be decrypted, or no longer fits its provider.
+             */
+            problem: string | null;
+            /**
+             * Receipts Url
+             * @description Enter it at the vendor, for receipts and replies. An account with secrets has its own;
+             *     otherwise it is the provider's, which is not for a tenant's eyes.
+             */
+            receipts_url: string | null;
+            /**
+             * Changed At
+             * Format: date-time
+             */
+            changed_at: string;
         };
         /**
          * TenantChanges
@@ -6416,6 +6617,8 @@ export interface operations {
             query?: {
                 /** @description Lifts only the causes with this reason, such as `recipient_refused` for a bounce. */
                 reason?: string | null;
+                /** @description Lifts only the causes that name this tenant. */
+                tenant?: string | null;
             };
             header?: never;
             path: {
@@ -7676,6 +7879,340 @@ export interface operations {
             };
             /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
             415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_accounts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's id. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its accounts. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AccountList"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_account: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's id. */
+                id: string;
+                /** @description A provider with `tenant_values` or `tenant_secrets`. */
+                provider: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The account. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantAccount"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    put_account: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's id. */
+                id: string;
+                /** @description A provider with `tenant_values` or `tenant_secrets`. */
+                provider: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AccountFields"];
+            };
+        };
+        responses: {
+            /** @description The account is stored. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantAccount"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    delete_account: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's id. */
+                id: string;
+                /** @description A provider with `tenant_values` or `tenant_secrets`. */
+                provider: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The account is deleted, or was not stored. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -10834,6 +11371,35 @@ export interface operations {
         requestBody: {
             content: {
                 "application/json": components["schemas"]["DisabledEndpointBody"];
+            };
+        };
+        responses: {
+            /** @description Any 2xx status acknowledges the event, and 410 disables the callback. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    account_failingaccount_failing_post: {
+        parameters: {
+            query?: never;
+            header: {
+                /** @description The same for every retry of an event. */
+                "webhook-id": string;
+                /** @description Seconds since 1970. */
+                "webhook-timestamp": number;
+                /** @description As defined by Standard Webhooks. */
+                "webhook-signature": string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["FailingAccountBody"];
             };
         };
         responses: {

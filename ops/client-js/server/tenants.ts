@@ -1,12 +1,13 @@
 // Tenants: customer organizations or brands.
 
-import { idSegment } from "./encoding.js";
+import { idSegment, segment } from "./encoding.js";
 import { PAGE_SIZE, type Transport, paged } from "./transport.js";
-import type { Id, Paging, Schemas, Tenant } from "./types.js";
+import type { Account, Id, Paging, Schemas, Tenant } from "./types.js";
 
 const path = (id: Id) => `/tenants/${idSegment(id)}`;
+const accountPath = (id: Id, provider: string) => `${path(id)}/accounts/${segment(provider)}`;
 
-/** `client.tenants`. The key needs the scope `tenants`. */
+/** `client.tenants`. The key needs the scope `tenants`, and for accounts `accounts`. */
 export class Tenants {
   readonly #transport: Transport;
 
@@ -32,6 +33,26 @@ export class Tenants {
   /** Deletes a tenant, if it exists. Its runs and messages that still wait are skipped. */
   async delete(id: Id): Promise<void> {
     await this.#transport.call("DELETE", path(id));
+  }
+
+  /** Stores the account through which a tenant sends. Without `secrets`, it keeps them. Rejects with `NotFound`. */
+  async setAccount(id: Id, provider: string, fields: Schemas["AccountFields"]): Promise<Account> {
+    return this.#transport.call("PUT", accountPath(id, provider), { body: fields });
+  }
+
+  /** Returns a tenant's account at a provider, without its secrets. Rejects with `NotFound`. */
+  async account(id: Id, provider: string): Promise<Account> {
+    return this.#transport.call("GET", accountPath(id, provider));
+  }
+
+  /** Returns all accounts of a tenant. Rejects with `NotFound`. */
+  async accounts(id: Id): Promise<Account[]> {
+    return (await this.#transport.call<Schemas["AccountList"]>("GET", `${path(id)}/accounts`)).accounts;
+  }
+
+  /** Deletes an account, if it exists. The messages that are queued for it fail. */
+  async deleteAccount(id: Id, provider: string): Promise<void> {
+    await this.#transport.call("DELETE", accountPath(id, provider));
   }
 
   /** Iterates over the tenants in the order of their ids, and fetches pages as needed. */

@@ -32,13 +32,14 @@ from notify_client.results import (
 )
 from notify_client.schedules import EarlyOccurrence, Occurrence, Schedule
 from notify_client.sequences import AcceptedSequence, Acknowledgement, SequenceStatus, StepStatus
-from notify_client.tenants import Tenant
+from notify_client.tenants import Account, Tenant
 from notify_client.topics import BroadcastStatus, MissedRun
 
 __all__ = [
     "Accepted",
     "AcceptedEmail",
     "AcceptedSequence",
+    "Account",
     "AcknowledgedEvent",
     "Acknowledgement",
     "AsyncClient",

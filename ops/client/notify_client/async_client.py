@@ -94,6 +94,10 @@ class AsyncTenants(_Threaded[Tenants]):
     get = _awaited(Tenants.get)
     delete = _awaited(Tenants.delete)
     list = _iterated(Tenants.list)
+    set_account = _awaited(Tenants.set_account)
+    account = _awaited(Tenants.account)
+    accounts = _awaited(Tenants.accounts)
+    delete_account = _awaited(Tenants.delete_account)
 
 
 class AsyncEndpoints(_Threaded[Endpoints]):

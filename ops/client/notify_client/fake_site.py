@@ -33,6 +33,8 @@ class ExportedSite:
         try:
             self.categories = [*map(Category.from_json, self._site["categories"])]
             self.address_channels: list[str] = self._site["address_channels"]
+            # The exports of 0.9.0 lack this key.
+            self.account_providers: dict[str, Any] = self._site.get("account_providers", {})
         except (AttributeError, KeyError, TypeError) as error:
             raise ValueError(
                 f"{path} is incomplete ({error}); run 'notify config export'"

@@ -149,6 +149,7 @@ class CallbackEvent(_Outcome):
     The ``state`` "opted_out" is about the recipient, has the ``sequence`` 0, and is posted only to
     an application that asks for it. Its ``reason`` is "unsubscribe", "complaint" or "stop".
     The ``state`` "endpoint_disabled" is about the ``endpoint`` of a ``tenant``, and also has 0.
+    So does "account_failing", which is about a ``tenant``'s account at the ``provider``.
     So do "reached" and "missed", which are a run's ``result``: keep the event with the highest
     ``result_sequence``.
     """
@@ -164,7 +165,8 @@ class CallbackEvent(_Outcome):
 class ReplyEvent(CallbackEvent):
     """An SMS that a provider has received, with the ``state`` "received" and the ``sequence`` 0.
 
-    ``id`` is the event's own, and is the same for every repeat.
+    ``id`` is the event's own, and is the same for every repeat. ``tenant`` is set if the reply came
+    to that tenant's own account.
     """
 
     sender: str = field(repr=False)

@@ -1,8 +1,9 @@
 """Tenants: customer organizations or brands."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypedDict, Unpack
+from datetime import datetime
+from typing import Any, Literal, TypedDict, Unpack
 from uuid import UUID
 
 from notify_client.people import Properties, path_segment
@@ -34,8 +35,27 @@ class Tenant(JsonValue):
     preferences: Mapping[str, Mapping[str, bool]] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, kw_only=True)
+class Account(JsonValue):
+    """A tenant's own account at a provider, without its secrets.
+
+    Enter ``receipts_url`` at the vendor, for receipts and replies. ``problem`` says why an account
+    cannot be used at all.
+    """
+
+    tenant: str
+    provider: str
+    channel: str
+    state: Literal["ok", "failing"]
+    changed_at: datetime
+    values: Mapping[str, str] = field(default_factory=dict)
+    secret_names: Sequence[str] = ()
+    receipts_url: str | None = field(default=None, repr=False)
+    problem: str | None = None
+
+
 class Tenants:
-    """``Client.tenants``. The key needs the scope ``tenants``."""
+    """``Client.tenants``. The key needs the scope ``tenants``, and for accounts ``accounts``."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
@@ -59,6 +79,36 @@ class Tenants:
         """Deletes a tenant, if it exists. Its runs and messages that still wait are skipped."""
         self._transport.call("DELETE", _path(id))
 
+    def set_account(
+        self,
+        id: str | int | UUID,
+        provider: str,
+        *,
+        values: Mapping[str, str] | None = None,
+        secrets: Mapping[str, str] | None = None,
+    ) -> Account:
+        """Stores the account through which a tenant sends. Without ``secrets``, it keeps them.
+
+        Raises ``NotFound`` for an unknown tenant or provider.
+        """
+        new = {"values": dict(values or {})} | (
+            {} if secrets is None else {"secrets": dict(secrets)}
+        )
+        return Account.from_json(self._transport.call("PUT", _account_path(id, provider), new))
+
+    def account(self, id: str | int | UUID, provider: str) -> Account:
+        """Returns a tenant's account at a provider. Raises ``NotFound``."""
+        return Account.from_json(self._transport.call("GET", _account_path(id, provider)))
+
+    def accounts(self, id: str | int | UUID) -> Sequence[Account]:
+        """Returns all accounts of a tenant. Raises ``NotFound``."""
+        found = self._transport.call("GET", f"{_path(id)}/accounts")
+        return [*map(Account.from_json, found["accounts"])]
+
+    def delete_account(self, id: str | int | UUID, provider: str) -> None:
+        """Deletes an account, if it exists. The messages that are queued for it fail."""
+        self._transport.call("DELETE", _account_path(id, provider))
+
     def list(self, *, page_size: int = 250) -> Iterator[Tenant]:
         """Iterates over the tenants in the order of their ids, and fetches pages as needed."""
         return map(Tenant.from_json, self._transport.items("/tenants", "tenants", limit=page_size))
@@ -66,3 +116,7 @@ class Tenants:
 
 def _path(id: str | int | UUID) -> str:
     return f"/tenants/{path_segment(id)}"
+
+
+def _account_path(id: str | int | UUID, provider: str) -> str:
+    return f"{_path(id)}/accounts/{path_segment(provider)}"

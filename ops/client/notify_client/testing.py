@@ -16,6 +16,7 @@ from notify_client.async_client import AsyncClient
 from notify_client.callbacks import sign
 from notify_client.client import Client
 from notify_client.errors import InvalidRequest, NotAllowed, NotifyError, from_problem
+from notify_client.fake_accounts import FakeAccounts
 from notify_client.fake_checks import (
     check_broadcast,
     check_fields,
@@ -125,6 +126,7 @@ class _Fake:
         part_count: int | None = None,
         button_payload: str | None = None,
         channel: Literal["sms", "whatsapp"] = "sms",
+        tenant: str | None = None,
     ) -> tuple[bytes, dict[str, str]]:
         """Like ``callback``, for a reply. It suppresses nobody, whatever its ``keyword``."""
         answered = self._server.find(in_reply_to) if in_reply_to else {}
@@ -149,7 +151,7 @@ class _Fake:
             "in_reply_to": answered.get("id"),
             "labels": answered.get("labels", {}),
         }
-        return _signed(channel, data, secret)
+        return _signed(channel, data | ({"tenant": tenant} if tenant else {}), secret)
 
 
 class FakeClient(_Fake, Client):
@@ -244,6 +246,7 @@ class _FakeServer(Transport):
         self._schedules = FakeSchedules()
         self.sequences = FakeSequences(application, site, self._full, self._require_tenant)
         self._tenants = FakeTenants()
+        self._accounts = FakeAccounts(site)
         self._topics = FakeTopics()
         self.endpoints = FakeEndpoints(self._prefix, self.change)
         self.broadcasts: dict[str, dict[str, Any]] = {}
@@ -336,6 +339,11 @@ class _FakeServer(Transport):
             case "GET", ["people", id, "preferences"]:
                 found = (self._effective(unquote(id), each, tenant) for each in self._categories)
                 result = {"categories": [*found]}
+            case _, ["tenants", id, "accounts", *below]:
+                if method != "DELETE":
+                    self._require_tenant(unquote(id), to_send=False)
+                provider = unquote(below[0]) if below else None
+                result = self._accounts.respond(method, unquote(id), provider, content)
             case _, ["tenants", id, *below] if below:
                 self._require_tenant(unquote(id), to_send=below == ["events"])
                 result = self.endpoints.respond(method, unquote(id), below, content)
@@ -344,6 +352,7 @@ class _FakeServer(Transport):
             case _, ["tenants", *below]:
                 if method == "DELETE":
                     self.endpoints.forget(unquote(below[0]))
+                    self._accounts.forget(unquote(below[0]))
                 result = self._tenants.respond(
                     method, unquote(below[0]) if below else None, content
                 )

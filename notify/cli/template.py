@@ -1,5 +1,6 @@
 """``notify template``: lists templates and previews their content."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -9,8 +10,10 @@ from notify.cli.context import Context, echo, json_option, pairs, pass_context, 
 from notify.cli.send_options import language_option
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
+from notify.core.tenant import TENANT_ID, Tenant
 from notify.core.untrusted_json import read_json
 from notify.errors import UsageError
+from notify.operations.tenants.texts import TenantTexts
 from notify.templates import Template, Variable
 
 
@@ -66,7 +69,9 @@ def show_template(context: Context, name: str, as_json: bool) -> None:
     "--person", metavar="JSON", help="Use a person with these fields (default: a sample)."
 )
 @click.option(
-    "--tenant", metavar="JSON", help="Use a tenant with these fields (default: a sample)."
+    "--tenant",
+    metavar="JSON",
+    help="Use a tenant with these fields, or the id of a stored one (default: a sample).",
 )
 @click.option(
     "--item",
@@ -105,7 +110,7 @@ def render(
     content: dict[str, dict[str, Any]] = {}
     case: dict[str, Any] = {
         "person": None if person is None else _object(person, "--person"),
-        "tenant": None if tenant is None else _object(tenant, "--tenant"),
+        "tenant": None if tenant is None else _tenant(context, tenant, name),
         "items": [_object(each, "--item") for each in items],
     }
     for item in template.channels if channel is None else (channel,):
@@ -118,10 +123,21 @@ def render(
     for each in conditions:
         echo(f"--- {each.key}: if {each.condition}")
         echo(each.text)
+    show_content(content)
+
+
+def show_content(content: Mapping[str, Mapping[str, Any]]) -> None:
+    """Prints the fields of each channel."""
     for item, fields in content.items():
         for field, value in fields.items():
             echo(f"--- {item}: {field}")
             echo(value) if isinstance(value, str) else print_json(value)
+
+
+def _tenant(context: Context, text: str, template: str) -> dict[str, Any] | Tenant:
+    if not TENANT_ID.fullmatch(text):
+        return _object(text, "--tenant")
+    return TenantTexts.on(context.stores, by=context.by).with_wording(text, template)
 
 
 def _object(text: str, option: str) -> dict[str, Any]:

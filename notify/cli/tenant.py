@@ -20,6 +20,7 @@ from notify.cli.context import (
 )
 from notify.cli.tables import show_fields, show_rows
 from notify.cli.tenant_account import account
+from notify.cli.tenant_text import text
 from notify.core.person import ALL_CHANNELS
 from notify.core.tenant import TENANT_FIELDS, Tenant
 from notify.errors import NotFound
@@ -36,6 +37,7 @@ def tenant() -> None:
 
 
 tenant.add_command(account)
+tenant.add_command(text)
 
 
 def _tenants(context: Context) -> Tenants:

@@ -24,6 +24,7 @@ DEVICES: Final = "device:"
 SUPPRESSIONS: Final = "b:"
 TENANTS: Final = "tenant:"
 ENDPOINTS: Final = "endpoints:"
+WORDING: Final = "wording:"
 FOLLOWING: Final = "following:"
 CANCELLATIONS: Final = "cancellation:"
 ERASURE_MARKS: Final = "erasure-mark:"
@@ -102,7 +103,7 @@ def suppression_subject(channel: str, key: str) -> str:
 
 
 def erased_with(states: Iterable[SubjectState]) -> set[str]:
-    """Returns the subscriptions of erased people and the endpoints of deleted tenants, as subjects.
+    """Returns erased people's subscriptions, and deleted tenants' endpoints and wording.
 
     These are removed with their owner, which leaves no row of their own in the archive.
     """
@@ -112,6 +113,7 @@ def erased_with(states: Iterable[SubjectState]) -> set[str]:
         for family, mark, dependent in (
             (PEOPLE, ERASED, FOLLOWING),
             (TENANTS, "deleted", ENDPOINTS),
+            (TENANTS, "deleted", WORDING),
         )
         if each.subject.startswith(family) and mark in each.fields
     }

@@ -57,6 +57,8 @@ class Cause(StrEnum):
     CONVERTED = "converted"
     # An email's recipient does not get it, and its copies were queued without them.
     SEPARATE_COPIES = "separate_copies"
+    # A message has the default in place of a tenant's text.
+    UNFIT_TEXT = "unfit_text"
     # A run takes no further step.
     CAPPED = "capped"
     EXPIRED = "expired"

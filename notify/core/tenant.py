@@ -23,6 +23,9 @@ SENDER_FIELDS: Final = ("sender", "reply_to")
 """The fields that an email takes from the tenant, unless the run has values of its own."""
 COLOR: Final = re.compile(r"#(?:[0-9a-fA-F]{3}){1,2}")
 
+Wording = Mapping[str, Mapping[str, str]]
+"""A tenant's texts for one template, by language and name."""
+
 _LOGO_URL: Final = re.compile(r"https://[A-Za-z0-9.-]+(?::[0-9]+)?/[!#$%&()*+,/:;=?@~\w.-]*", re.A)
 _MAX_LOGO_URL: Final = 1024
 
@@ -47,6 +50,8 @@ class Tenant:
     deleted_at: datetime | None = None
     accounts: Mapping[str, StoredAccount] = field(default_factory=dict, repr=False)
     """Its accounts by provider, including the deleted ones."""
+    wording: Wording = field(default_factory=dict, repr=False)
+    """Its texts for the template that is being rendered. Only the reader of those sets this."""
 
     def account(self, provider: str) -> StoredAccount | None:
         """Returns its account at a provider, unless there is none or it was deleted."""

@@ -151,7 +151,7 @@ class RunPipeline(EvaluatingPipeline):
             tenant=reads.tenant_read,
             history=reads.history_read,
             subscriptions=subscriptions_read(run, person_key(run.recipient), self.stores),
-            others=[reads.state_read] if reads.state_read else (),
+            others=[*filter(None, (reads.state_read, reads.wording_read))],
         )
 
     def _may_be_capped(self, envelope: Envelope) -> bool:

@@ -12,7 +12,7 @@ from functools import lru_cache, partial
 from typing import Any, Final
 
 from notify.core.accounts import StoredAccount
-from notify.core.changes import ENDPOINTS, TENANTS
+from notify.core.changes import ENDPOINTS, TENANTS, WORDING
 from notify.core.pages import Page
 from notify.core.stored_values import from_known_fields
 from notify.core.tenant import TENANT_FIELDS, Tenant
@@ -53,8 +53,8 @@ local function index_tenant(prefix, id)
 end
 """
 
-# KEYS: the log, the tenant, its endpoints and its accounts' health. ARGV: the prefix, the id, the
-# author, the settings or "", and perhaps the settings that it must still have.
+# KEYS: the log, the tenant, its endpoints, its accounts' health and its wording. ARGV: the prefix,
+# the id, the author, the settings or "", and perhaps the settings that it must still have.
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -72,6 +72,7 @@ elseif existed == 1 or redis.call('HEXISTS', state, 'lost') == 1 then
   redis.call('DEL', KEYS[4])
   forget(log, key, by, {deleted = string.format('%.0f', t[1] * 1000000 + t[2])})
   forget(log, KEYS[3], by)
+  forget(log, KEYS[5], by)
 end
 index_tenant(prefix .. ':', id)
 return existed
@@ -135,11 +136,12 @@ class TenantStore:
                 return changed
 
     def delete(self, id: str, *, by: str) -> bool:
-        """Deletes it with its endpoints, accounts and history. Returns whether it existed."""
+        """Deletes it with all that it has, and its history. Returns whether it existed."""
         return self._write(id, by, "")
 
     def _write(self, id: str, by: str, settings: str, *expected: str) -> bool:
-        own = (f"{self._prefix}:{family}{id}" for family in (TENANTS, ENDPOINTS, ACCOUNT_HEALTH))
+        families = TENANTS, ENDPOINTS, ACCOUNT_HEALTH, WORDING
+        own = (f"{self._prefix}:{family}{id}" for family in families)
         keys = log_key(self._prefix), *own
         written = _WRITE.command(keys, (self._prefix, id, by, settings, *expected), bool)
         self._replication.confirm(self._prefix, written)

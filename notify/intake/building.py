@@ -135,6 +135,9 @@ def _render(
         variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
     if request.channel == PERSON:
         return run_content(request, template, template.numbers_as_text(variables))
+    if request.tenant is not None and template.named_texts:
+        problem = f"{template.name} has tenants' texts, which only a run gets; send it to a person"
+        raise InvalidNotification("template", problem)
     rendered = template.render(
         request.channel,
         template.numbers_as_text(variables),

@@ -21,6 +21,7 @@ from notify.directory.suppressions import SuppressionList
 from notify.directory.tenant_search import TenantSearch
 from notify.directory.tenants import TenantStore
 from notify.directory.topics import TopicStore
+from notify.directory.wording import WordingStore
 from notify.ledger import Ledger
 from notify.ledger.admissions import Admissions
 from notify.ledger.digests import DigestStore
@@ -173,6 +174,11 @@ class Stores:
     def tenants(self) -> TenantStore:
         redis = self.settings.redis
         return TenantStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def wording(self) -> WordingStore:
+        redis = self.settings.redis
+        return WordingStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def accounts(self) -> AccountStore:

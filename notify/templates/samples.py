@@ -47,10 +47,10 @@ def person_for_preview(values: Mapping[str, Any] | None) -> Person:
     return Person(key="", **_read("person", values, _OF_PERSON, unused))
 
 
-def tenant_for_preview(values: Mapping[str, Any] | None) -> Tenant | None:
+def tenant_for_preview(values: Mapping[str, Any] | Tenant | None) -> Tenant | None:
     """Raises ``InvalidNotification``."""
-    if values is None:
-        return SAMPLE_TENANT
+    if values is None or isinstance(values, Tenant):
+        return values or SAMPLE_TENANT
     read = _read("tenant", values, _OF_TENANT, TENANT_FIELDS)
     return Tenant(id=read.pop("id", SAMPLE_TENANT.id), stored=True, **read) if values else None
 

@@ -1,7 +1,7 @@
 """Loads and checks a template, and renders the content of notifications from it."""
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta, tzinfo
 from decimal import Decimal
@@ -46,6 +46,14 @@ from notify.templates.variables import (
     trusted_texts,
     values_type,
 )
+from notify.templates.wording import (
+    TEXTS,
+    FilledTexts,
+    NamedText,
+    in_language,
+    placeholder_files,
+    unfit,
+)
 from notify.templates.workflow import PREFERENCES_URL, PROFILES, DigestContent, Workflow
 
 _Model = TypeVar("_Model", bound=Strict)
@@ -76,6 +84,8 @@ class TemplateDeclaration(Strict):
     trusted: tuple[str, ...] = ()
     """The tenant's values whose links are not defused, such as ``tenant.name``."""
     variables: Mapping[str, Variable] = Field(default_factory=dict)
+    texts: Mapping[str, NamedText] = Field(default_factory=dict)
+    """The texts that a tenant may word itself."""
 
     @field_validator("expires_after")
     @classmethod
@@ -98,11 +108,25 @@ class TemplateDeclaration(Strict):
             raise ValueError("is not a known language")
         return language
 
-    @field_validator("variables")
+    @field_validator("variables", "texts")
     @classmethod
-    def _check_names(cls, variables: Mapping[str, Variable]) -> Mapping[str, Variable]:
-        check_names(variables)
-        return variables
+    def _check_names(cls, items: Mapping[str, Any]) -> Mapping[str, Any]:
+        check_names(items)
+        return items
+
+    def text_problems(self, has_workflow: bool) -> Iterator[str]:
+        if not self.texts:
+            return
+        if not has_workflow:
+            yield f"{TEXTS}: need {WORKFLOW}, because only runs get a tenant's wording"
+        if self.secret:
+            yield f"{TEXTS}: cannot be used in a secret template"
+        if TEXTS in self.variables:
+            yield f"variables.{TEXTS}: has the name under which the files find [{TEXTS}]"
+        own = self.language or DEFAULT_LANGUAGE
+        for name, text in self.texts.items():
+            if not isinstance(text.default, str) and not matches(own, text.default):
+                yield f"{TEXTS}.{name}.default: needs the template's own language, {own}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -119,6 +143,8 @@ class RenderedContent:
     provider_template: str | None = None
     provider_variables: Mapping[str, str] | None = None
     provider_language: str | None = None
+    unfit_texts: tuple[str, ...] = ()
+    """The tenant's texts that do not fit the template, and whose defaults it has instead."""
 
     @property
     def fields(self) -> dict[str, Any]:
@@ -166,8 +192,10 @@ class Template:
         """None if it is not marked either way."""
         self.variables = declaration.variables
         self.channels = self._folder.channels()
-        self.languages = tuple(sorted(self._folder.translations))
-        """The languages that have a folder of their own."""
+        self.named_texts = declaration.texts
+        self._text_languages = {each for e in self.named_texts.values() for each in e.languages}
+        self.languages = tuple(sorted({*self._folder.translations, *self._text_languages}))
+        """The languages that have a folder, or defaults of the ``named_texts``, of their own."""
         self._declaration = declaration
         self.samples = {name: variable.sample for name, variable in self.variables.items()}
         self._values = TypeAdapter[Any](values_type(self.variables))
@@ -191,6 +219,8 @@ class Template:
             )
         elif declaration.trusted:
             problems.append(f"{path}: trusted: needs {WORKFLOW}, because only runs have a tenant")
+        found = declaration.text_problems(self.workflow is not None)
+        problems.extend(f"{path}: {each}" for each in found)
         self.conditions = WorkflowConditions(self.workflow, self.variables)
         problems.extend(f"{folder / WORKFLOW}: {each}" for each in self.conditions.problems)
         try:
@@ -217,6 +247,15 @@ class Template:
     def packed(self) -> str:
         """The ``texts`` as one string."""
         return pack(self._texts)
+
+    @property
+    def all_languages(self) -> list[str]:
+        return sorted({*self.languages, self._declaration.language or DEFAULT_LANGUAGE})
+
+    def is_written_in(self, language: str) -> bool:
+        """Whether a reader of this language gets it. Files of no stated language suit anybody."""
+        is_stated = self.languages or self._declaration.language
+        return not is_stated or bool(matches(language, self.all_languages))
 
     def is_unchanged(self) -> bool:
         """Reads the files again, and returns whether they still are this version."""
@@ -336,6 +375,10 @@ class Template:
                 if name == "person"
                 else tenant_values(tenant, self._declaration.trusted)
             )
+        used: set[str] = set()
+        left_out: Collection[str] = ()
+        if self.named_texts:
+            values[TEXTS], left_out = self._filled_texts(tenant, values, options, used)
         try:
             outputs = {
                 field: self._environment.render(file, values, options)
@@ -354,7 +397,26 @@ class Template:
             problem, too_large = f"{self.name}: {error}", isinstance(error, OutputTooLong)
             cause = error if isinstance(error, RenderingError) else None  # others may quote values
             raise InvalidNotification("template", problem, too_large=too_large) from cause
+        if left_out:
+            content["unfit_texts"] = tuple(sorted(used.intersection(left_out)))
         return RenderedContent(name=self.name, version=self.version, **content)
+
+    def _filled_texts(
+        self,
+        tenant: Tenant | None,
+        values: Mapping[str, Any],
+        options: FormatOptions,
+        used: set[str],
+    ) -> tuple[FilledTexts, Collection[str]]:
+        """Returns the value of ``texts``, and the names of the tenant's texts that it lacks."""
+        own = self._declaration.language or DEFAULT_LANGUAGE
+        language = options.language or own
+        defaults = {name: e.default_in(language, own) for name, e in self.named_texts.items()}
+        wording = in_language(tenant.wording, language) if tenant else {}
+        left_out = unfit(self.named_texts, wording)
+        fitting = {name: text for name, text in wording.items() if name not in left_out}
+        render = partial(self._environment.render, values={**values}, options=options)
+        return FilledTexts(defaults, fitting, render, used), left_out
 
     def preview(
         self,
@@ -364,7 +426,7 @@ class Template:
         language: str | None = None,
         zone: tzinfo | None = None,
         person: Mapping[str, Any] | None = None,
-        tenant: Mapping[str, Any] | None = None,
+        tenant: Mapping[str, Any] | Tenant | None = None,
         items: Sequence[Mapping[str, Any]] = (),
         preferences_url: str = "",
         check_size: Callable[[RenderedContent], None] = lambda content: None,
@@ -410,7 +472,7 @@ class Template:
         variables: Mapping[str, Any] | None = None,
         *,
         person: Mapping[str, Any] | None = None,
-        tenant: Mapping[str, Any] | None = None,
+        tenant: Mapping[str, Any] | Tenant | None = None,
         items: Sequence[Mapping[str, Any]] = (),
     ) -> list[ConditionResult]:
         """Evaluates the workflow's conditions for the values of a ``preview``."""
@@ -446,13 +508,15 @@ class Template:
         """The channel's files in the best folder for a language, and their language if known."""
         own = self._declaration.language
         translations = self._folder.translations
-        available = {*translations, own or DEFAULT_LANGUAGE}
-        for tag in matches(language, available) if language and translations else ():
+        available = {*self.languages, own or DEFAULT_LANGUAGE}
+        for tag in matches(language, available) if language and self.languages else ():
             subfolder = translations.get(tag)
             if subfolder and (files := self._folder.content(channel, subfolder)):
                 return files, tag
             if tag == (own or DEFAULT_LANGUAGE):
                 break
+            if tag in self._text_languages:
+                return self._folder.content(channel), tag
         if own is None and language and self.languages:
             own = DEFAULT_LANGUAGE
         return self._folder.content(channel), own
@@ -468,6 +532,17 @@ class Template:
         )
         digests = self.workflow.digests if self.workflow else ()
         used.update(each.by for each in digests if each.by)
+        for key, text in placeholder_files(self.named_texts):
+            parsed = self._environment.add(key, text)
+            found = [problem for _, problem in parsed.problems]
+            undeclared = parsed.variables.keys() - {*self.variables, *built_in}
+            found += (f"variable {each!r} is not declared" for each in sorted(undeclared))
+            yield from (f"{folder / DECLARATION}: {key}: {each}" for each in found)
+            used |= parsed.variables.keys() | (parsed.attributes if digests else set())
+            valid = valid and not found
+        printed: set[str] = set()
+        if self.named_texts:
+            built_in = (*built_in, TEXTS)
         for name in pending:
             shared = name.startswith(f"{SHARED}/")
             path = folder.parent / name if shared else folder / name
@@ -500,10 +575,13 @@ class Template:
             used |= parsed.variables.keys()
             if digests:
                 used |= parsed.attributes
+            printed |= parsed.attributes
             valid = valid and not problems
         self._profiles = used.intersection(PROFILES) - self.variables.keys()
         for name in sorted(self.variables.keys() - used if valid else ()):
             yield f"{folder / DECLARATION}: variables.{name}: is not used by any file"
+        for name in sorted(self.named_texts.keys() - printed if valid else ()):
+            yield f"{folder / DECLARATION}: {TEXTS}.{name}: is not used by any file"
 
 
 def _own(texts: Mapping[str, str]) -> dict[str, str]:

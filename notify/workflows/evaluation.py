@@ -58,6 +58,8 @@ class Evaluation:
     )
     invalid: dict[tuple[str, str], str] = field(default_factory=dict, repr=False)
     """Why the message for a channel and recipient cannot be built."""
+    unfit_texts: dict[str, HistoryEvent] = field(default_factory=dict, repr=False)
+    """By a message's id, the note that it has defaults in place of its tenant's texts."""
     steps_version: Template | None = None
     """The earlier version from which ``workflow`` has its steps, if the newest does not fit."""
     answers: dict[str, bool] = field(default_factory=dict)

@@ -29,7 +29,7 @@ from notify.core.labels import (
 from notify.core.notification import Notification
 from notify.core.person import person_key
 from notify.core.runs import PASSED_TO_MESSAGES
-from notify.core.tenant import SENDER_FIELDS
+from notify.core.tenant import SENDER_FIELDS, Tenant
 from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.ledger.runs import FixedStep
@@ -65,12 +65,25 @@ class MessageBuilder:
         self._url = settings.links.preferences_url(self._person, name, evaluation.run.tenant)
 
     def render(self, id: str, template: Template) -> Rendered:
+        """Renders a message. If it cannot be sent with its tenant's texts, it gets the defaults."""
+        tenant = self._evaluation.tenant
+        try:
+            return self._render(id, template, tenant)
+        except InvalidNotification:
+            if not (tenant and tenant.wording and template.named_texts):
+                raise
+        message, content = self._render(id, template, replace(tenant, wording={}))
+        names = {name for texts in tenant.wording.values() for name in texts}
+        unfit = tuple(sorted(names.intersection(template.named_texts)))
+        return Rendered(message, replace(content, unfit_texts=unfit))
+
+    def _render(self, id: str, template: Template, tenant: Tenant | None) -> Rendered:
         """Renders a message with as much of its content as fits its channel and its providers."""
         channel, digest = self._step.messages[id][0], self._evaluation.digest
         count = len(digest.items) if digest else 1
 
         def showing(items: int) -> Rendered:
-            rendered = self.address(id, self._content(id, template, items))
+            rendered = self.address(id, self._content(id, template, tenant, items))
             providers = self._settings.channel(channel).providers
             if items > 1:  # fewer items are better than a cut text, or than having no failover
                 check_fits(providers, rendered.message, whole=True)
@@ -87,7 +100,7 @@ class MessageBuilder:
                 raise
             with suppress(InvalidNotification):
                 if channel == "push":
-                    return self._shorten(id, self._content(id, template, 1))
+                    return self._shorten(id, self._content(id, template, tenant, 1))
                 if digest:
                     return showing(0)
             raise
@@ -120,7 +133,9 @@ class MessageBuilder:
         request_hash = child_request_hash(run.content_hash, id)
         return Rendered(message.for_request(request_hash).with_trace(run.trace), content)
 
-    def _content(self, id: str, template: Template, items: int) -> RenderedContent:
+    def _content(
+        self, id: str, template: Template, tenant: Tenant | None, items: int
+    ) -> RenderedContent:
         """Renders a message's files. A digest shows this many of its newest items."""
         channel, recipient = self._step.messages[id]
         step, digest, spec = self._step, self._evaluation.digest, CHANNEL_SPECS[channel]
@@ -134,7 +149,7 @@ class MessageBuilder:
             preferences_url="" if is_shared_text else self._url or "",
             digest=digest and replace(digest, items=digest.items[len(digest.items) - items :]),
             person=self._evaluation.person,
-            tenant=self._evaluation.tenant,
+            tenant=tenant,
             for_program=is_for_program(channel, recipient, self._settings),
         )
 

@@ -7,7 +7,9 @@ from typing import Any, Final, TypeVar
 
 from notify.config import Settings
 from notify.core.channels import CHANNEL_SPECS
+from notify.core.history import Cause, HistoryEvent
 from notify.core.notification import Notification
+from notify.core.runs import HistoryKind
 from notify.errors import ConfigError, InvalidNotification
 from notify.ledger.runs import FixedStep
 from notify.loop import Lock, in_thread
@@ -86,6 +88,8 @@ class Renderer:
                 built[id] = error
             else:
                 built[id], contents[channel] = rendered
+                if names := rendered.content.unfit_texts:
+                    evaluation.unfit_texts[id] = _unfit_note(channel, names)
         return built
 
     def _render(
@@ -112,6 +116,11 @@ class Renderer:
     def _in_thread(self, work: Callable[[], _T]) -> _T:
         with self._computing:
             return in_thread(work)
+
+
+def _unfit_note(channel: str, names: Sequence[str]) -> HistoryEvent:
+    detail = f"{channel} has the default for {', '.join(names)}: the tenant's text does not fit"
+    return HistoryEvent(HistoryKind.NOTE, detail, channel, Cause.UNFIT_TEXT)
 
 
 def _has_large_html(template: Template, channel: str) -> bool:

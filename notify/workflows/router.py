@@ -86,6 +86,9 @@ class Reads:
     def __init__(self, run: Notification, stores: Stores, *, is_new: bool) -> None:
         self.person_read = stores.people.get_command(run.recipient)
         self.tenant_read = stores.tenants.get_command(run.tenant) if run.tenant else None
+        self.wording_read = (
+            stores.wording.get_command(run.tenant, run.template or "") if run.tenant else None
+        )
         # After a crash, the stored answers of conditions count even if they would now differ.
         self.state_read = (
             None if is_new and not run.conditional else stores.runs.get_command(run.id)
@@ -94,8 +97,8 @@ class Reads:
 
     @property
     def commands(self) -> list[Command[Any]]:
-        reads = self.person_read, self.tenant_read, self.state_read, self.history_read
-        return [each for each in reads if each]
+        reads = self.tenant_read, self.wording_read, self.state_read, self.history_read
+        return [self.person_read, *filter(None, reads)]
 
     @property
     def person(self) -> Person:
@@ -103,7 +106,10 @@ class Reads:
 
     @property
     def tenant(self) -> Tenant | None:
-        return self.tenant_read.reply if self.tenant_read else None
+        if self.tenant_read is None or self.wording_read is None:
+            return None
+        tenant, wording = self.tenant_read.reply, self.wording_read.reply
+        return replace(tenant, wording=wording) if wording else tenant
 
     @property
     def state(self) -> RunState:
@@ -541,6 +547,7 @@ class Router:
         started = f"workflow {evaluation.template.name}{language}"
         evaluation.note(HistoryEvent(HistoryKind.STARTED, started, step.language or ""))
         evaluation.note(*step.history, *events)
+        evaluation.note(*filter(None, map(evaluation.unfit_texts.get, step.messages)))
 
     def _publish(self, notifications: Iterable[Notification], moved: bool = False) -> None:
         """Publishes notifications to their work queues, and waits for RabbitMQ's confirms."""

@@ -29,6 +29,7 @@ from notify.core.changes import (
     PROVIDER_MODES,
     SUPPRESSIONS,
     TENANTS,
+    WORDING,
     Change,
     ChangeMode,
     SubjectState,
@@ -239,7 +240,7 @@ class ChangeSync:
         """Yields pages of all subjects that exist. It scans the whole database."""
         for channel in CHANNELS:
             yield from self.suppressions(channel, None)
-        for family in (PEOPLE, DEVICES, ENDPOINTS, *INDEXED):
+        for family in (PEOPLE, DEVICES, ENDPOINTS, WORDING, *INDEXED):
             yield from self._scan(f"{family}*", PAGE)
 
     def removed(self) -> Iterator[list[str]]:

@@ -27,6 +27,7 @@ from notify.web.api import (
     sequences,
     suppressions,
     templates,
+    tenant_texts,
     tenants,
     topics,
     tracking,
@@ -84,6 +85,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(tenants.router)
     app.include_router(accounts.router)
     app.include_router(endpoints.router)
+    app.include_router(tenant_texts.router)
     app.include_router(topics.router)
     app.include_router(broadcasts.router)
     app.include_router(schedules.router)

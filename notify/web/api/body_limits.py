@@ -13,7 +13,7 @@ from notify.web.api.email_models import NewEmail
 from notify.web.api.endpoint_models import EndpointChanges, NewEndpoint, NewEvent
 from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRead
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
-from notify.web.api.people_models import PersonFields, PreferenceChanges, TenantFields
+from notify.web.api.people_models import PersonFields, PreferenceChanges, TenantFields, TextFields
 from notify.web.api.schedule_models import NewSchedule
 from notify.web.api.sequence_models import NewSequence
 
@@ -46,7 +46,7 @@ def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
         return BodyLimits(size=MAX_BODY, values=_ALERT_VALUES, rows=rows)
     if model is NewEmail:
         return _EMAIL
-    if model is SubscriberChanges:
+    if model in (SubscriberChanges, TextFields):
         return _IDS
     with_lists = (PreferenceChanges, ItemsToRead, ItemsToArchive, ItemsToDelete)
     with_maps = (PersonFields, TenantFields, NewEndpoint, EndpointChanges)

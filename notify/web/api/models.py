@@ -503,6 +503,14 @@ class TemplateVariable(_Answer):
     sample: Any
 
 
+class TemplateText(_Answer):
+    default: str | dict[str, str]
+    """The text for a tenant without its own, or one for each language."""
+    max_length: int
+    placeholders: Annotated[list[str], BeforeValidator(list)]
+    """The names that the text may have in braces."""
+
+
 class TemplateSummary(_Answer):
     name: str
     description: str
@@ -512,6 +520,8 @@ class TemplateSummary(_Answer):
     variables: dict[str, TemplateVariable]
     languages: list[str] = Field(default_factory=list)
     """The languages into which it is translated."""
+    texts: dict[str, TemplateText] = Field(default_factory=dict, validation_alias="named_texts")
+    """The texts that a tenant may word itself."""
 
 
 class TemplateList(_Answer):
@@ -526,9 +536,9 @@ class PreviewRequest(_Request):
     """Whether the template's samples stand in for omitted variables."""
     person: dict[str, Any] | None = Field(default=None, examples=[{"name": "Ada"}])
     """A person's `name`, `properties`, `language` and `zone`. By default a sample."""
-    tenant: dict[str, Any] | None = Field(default=None, examples=[{"name": "Acme"}])
+    tenant: dict[str, Any] | str | None = Field(default=None, examples=[{"name": "Acme"}])
     """A tenant's `id`, `name`, `logo_url`, `color` and `properties`. By default a sample, and
-    none with `{}`."""
+    none with `{}`. The id of a stored tenant shows its own texts, and needs the scope `tenants`."""
     items: list[Variables] = Field(default_factory=list, max_length=1000)
     """A digest's items, oldest first. Each overlays `variables`."""
 
@@ -562,6 +572,8 @@ class TemplatePreview(_Answer):
     """The number of segments of an SMS. Providers charge for each."""
     encoding: str | None = None
     """The encoding of an SMS."""
+    unfit_texts: list[str] = Field(default_factory=list)
+    """The tenant's texts that no longer fit the template, so that their defaults are shown."""
     conditions: list[ConditionPreview] = Field(default_factory=list)
     """The workflow's conditions. The content is rendered even if they would skip its channel."""
 

@@ -86,6 +86,10 @@ def _template(template: Template) -> dict[str, Any]:
         "workflow": template.workflow is not None,
         "requires_tenant": bool(template.workflow and template.workflow.requires_tenant),
         "variables": _variables(template.variables),
+        "texts": {
+            name: {"max_length": each.max_length, "placeholders": sorted(each.placeholders)}
+            for name, each in template.named_texts.items()
+        },
     }
 
 

@@ -6,6 +6,7 @@ import type { Account, Id, Paging, Schemas, Tenant } from "./types.js";
 
 const path = (id: Id) => `/tenants/${idSegment(id)}`;
 const accountPath = (id: Id, provider: string) => `${path(id)}/accounts/${segment(provider)}`;
+const textsPath = (id: Id, template: string, language: string) => `${path(id)}/texts/${segment(template)}/${segment(language)}`;
 
 /** `client.tenants`. The key needs the scope `tenants`, and for accounts `accounts`. */
 export class Tenants {
@@ -53,6 +54,21 @@ export class Tenants {
   /** Deletes an account, if it exists. The messages that are queued for it fail. */
   async deleteAccount(id: Id, provider: string): Promise<void> {
     await this.#transport.call("DELETE", accountPath(id, provider));
+  }
+
+  /** Replaces a tenant's texts for a template and a language, and previews them. Rejects with `NotFound`. */
+  async setTexts(id: Id, template: string, language: string, texts: Record<string, string>): Promise<Schemas["TextsWithPreviews"]> {
+    return this.#transport.call("PUT", textsPath(id, template, language), { body: { texts } });
+  }
+
+  /** Returns a tenant's own texts. Rejects with `NotFound` if it has none. */
+  async texts(id: Id, template: string, language: string): Promise<Schemas["StoredTexts"]> {
+    return this.#transport.call("GET", textsPath(id, template, language));
+  }
+
+  /** Deletes a tenant's texts, if it has any, so that it gets the defaults. */
+  async deleteTexts(id: Id, template: string, language: string): Promise<void> {
+    await this.#transport.call("DELETE", textsPath(id, template, language));
   }
 
   /** Iterates over the tenants in the order of their ids, and fetches pages as needed. */

@@ -32,7 +32,7 @@ from notify_client.results import (
 )
 from notify_client.schedules import EarlyOccurrence, Occurrence, Schedule
 from notify_client.sequences import AcceptedSequence, Acknowledgement, SequenceStatus, StepStatus
-from notify_client.tenants import Account, Tenant
+from notify_client.tenants import Account, Tenant, TenantTexts
 from notify_client.topics import BroadcastStatus, MissedRun
 
 __all__ = [
@@ -78,6 +78,7 @@ __all__ = [
     "StepStatus",
     "Suppression",
     "Tenant",
+    "TenantTexts",
     "TooLate",
     "Unavailable",
     "verify_callback",

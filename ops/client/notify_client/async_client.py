@@ -98,6 +98,9 @@ class AsyncTenants(_Threaded[Tenants]):
     account = _awaited(Tenants.account)
     accounts = _awaited(Tenants.accounts)
     delete_account = _awaited(Tenants.delete_account)
+    set_texts = _awaited(Tenants.set_texts)
+    texts = _awaited(Tenants.texts)
+    delete_texts = _awaited(Tenants.delete_texts)
 
 
 class AsyncEndpoints(_Threaded[Endpoints]):

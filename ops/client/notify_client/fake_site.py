@@ -7,7 +7,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any, Final
 
-from notify_client.errors import NotAllowed
+from notify_client.errors import NotAllowed, NotFound
 from notify_client.fake_checks import ACKNOWLEDGE_VARIABLES, require
 from notify_client.preferences import Category
 
@@ -77,8 +77,17 @@ class ExportedSite:
         else:
             problem = f"{name} has nothing for channel {channel}"
             require(channel in template["channels"], "template", problem)
+            problem = f"{name} has tenants' texts, which only a run gets; send it to a person"
+            require(new.get("tenant") is None or not self.texts_of(name), "template", problem)
         supplied = _OF_OCCURRENCE if new.get("send_at") else supplied
         _check_variables("variables", new.get("variables"), template["variables"], supplied)
+
+    def texts_of(self, template: str) -> dict[str, Any]:
+        """The texts that a template offers to tenants. Raises ``NotFound``."""
+        if template not in self._site["templates"]:
+            raise NotFound("There is no such template", type="not-found")
+        texts: dict[str, Any] = self._site["templates"][template].get("texts", {})
+        return texts
 
     def check_sequence(self, new: Mapping[str, Any], full_id: str) -> None:
         """For the start of a sequence. Reports the same first error as the API."""

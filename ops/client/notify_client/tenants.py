@@ -3,10 +3,11 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Literal, TypedDict, Unpack
+from typing import Any, Literal, Self, TypedDict, Unpack
 from uuid import UUID
 
 from notify_client.people import Properties, path_segment
+from notify_client.previews import Preview
 from notify_client.results import JsonValue
 from notify_client.transport import Transport
 
@@ -52,6 +53,24 @@ class Account(JsonValue):
     secret_names: Sequence[str] = ()
     receipts_url: str | None = field(default=None, repr=False)
     problem: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class TenantTexts(JsonValue):
+    """A tenant's own wording of a template in one language.
+
+    After storing them, ``previews`` has each channel's content, with the template's samples.
+    """
+
+    template: str
+    language: str
+    texts: Mapping[str, str]
+    previews: Mapping[str, Preview] = field(default_factory=dict)
+
+    @classmethod
+    def from_json(cls, values: Mapping[str, Any]) -> Self:
+        previews = {name: Preview.from_json(e) for name, e in values.get("previews", {}).items()}
+        return super().from_json({**values, "previews": previews})
 
 
 class Tenants:
@@ -109,6 +128,22 @@ class Tenants:
         """Deletes an account, if it exists. The messages that are queued for it fail."""
         self._transport.call("DELETE", _account_path(id, provider))
 
+    def set_texts(
+        self, id: str | int | UUID, template: str, language: str, texts: Mapping[str, str]
+    ) -> TenantTexts:
+        """Replaces a tenant's texts for a template and a language. Raises ``NotFound``."""
+        path = _texts_path(id, template, language)
+        return TenantTexts.from_json(self._transport.call("PUT", path, {"texts": dict(texts)}))
+
+    def texts(self, id: str | int | UUID, template: str, language: str) -> TenantTexts:
+        """Returns a tenant's own texts. Raises ``NotFound`` if it has none."""
+        path = _texts_path(id, template, language)
+        return TenantTexts.from_json(self._transport.call("GET", path))
+
+    def delete_texts(self, id: str | int | UUID, template: str, language: str) -> None:
+        """Deletes a tenant's texts, if it has any, so that it gets the defaults."""
+        self._transport.call("DELETE", _texts_path(id, template, language))
+
     def list(self, *, page_size: int = 250) -> Iterator[Tenant]:
         """Iterates over the tenants in the order of their ids, and fetches pages as needed."""
         return map(Tenant.from_json, self._transport.items("/tenants", "tenants", limit=page_size))
@@ -120,3 +155,7 @@ def _path(id: str | int | UUID) -> str:
 
 def _account_path(id: str | int | UUID, provider: str) -> str:
     return f"{_path(id)}/accounts/{path_segment(provider)}"
+
+
+def _texts_path(id: str | int | UUID, template: str, language: str) -> str:
+    return f"{_path(id)}/texts/{path_segment(template)}/{path_segment(language)}"

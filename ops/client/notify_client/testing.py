@@ -34,6 +34,7 @@ from notify_client.fake_sequences import FakeSequences
 from notify_client.fake_site import ExportedSite
 from notify_client.fake_suppressions import FakeSuppressions
 from notify_client.fake_tenants import FakeTenants
+from notify_client.fake_texts import FakeTexts
 from notify_client.fake_topics import FakeTopics
 from notify_client.people import PERSON_CHANNELS, Person, PersonFields, person_id
 from notify_client.per_process import PerProcess
@@ -247,6 +248,7 @@ class _FakeServer(Transport):
         self.sequences = FakeSequences(application, site, self._full, self._require_tenant)
         self._tenants = FakeTenants()
         self._accounts = FakeAccounts(site)
+        self._texts = FakeTexts(site)
         self._topics = FakeTopics()
         self.endpoints = FakeEndpoints(self._prefix, self.change)
         self.broadcasts: dict[str, dict[str, Any]] = {}
@@ -344,6 +346,11 @@ class _FakeServer(Transport):
                     self._require_tenant(unquote(id), to_send=False)
                 provider = unquote(below[0]) if below else None
                 result = self._accounts.respond(method, unquote(id), provider, content)
+            case _, ["tenants", id, "texts", template, language]:
+                if method != "DELETE":
+                    self._require_tenant(unquote(id), to_send=False)
+                which = unquote(id), unquote(template), unquote(language)
+                result = self._texts.respond(method, *which, content)
             case _, ["tenants", id, *below] if below:
                 self._require_tenant(unquote(id), to_send=below == ["events"])
                 result = self.endpoints.respond(method, unquote(id), below, content)
@@ -353,6 +360,7 @@ class _FakeServer(Transport):
                 if method == "DELETE":
                     self.endpoints.forget(unquote(below[0]))
                     self._accounts.forget(unquote(below[0]))
+                    self._texts.forget(unquote(below[0]))
                 result = self._tenants.respond(
                     method, unquote(below[0]) if below else None, content
                 )

@@ -3,12 +3,15 @@
 import json
 
 import pytest
+from notify_client import Client, InvalidRequest, NotFound
+from notify_client.testing import FakeClient
 
 from notify.errors import ConfigError
 from notify.operations.api_keys import create_key
 from notify.templates import Templates
 from tests.support.web.api_client import Application, problem
 from tests.support.workflows.families_site import families_site
+from tests.support.workflows.people_site import sms_then_email
 from tests.support.workflows.stepping import stepped_notify
 
 DECLARATION = """description = "A visit."
@@ -26,7 +29,7 @@ placeholders = { date = "start|date('medium')", room = "room", name = "person.na
 """
 FILES = {
     "template.toml": DECLARATION,
-    "workflow.toml": 'category = "news"\nsteps = [{ send = ["sms"], until = "sent", wait = "1h" }, { send = ["email"] }]\n',
+    "workflow.toml": f'category = "news"\n{sms_then_email()}',
     "sms.txt": "{{ texts.reminder }}",
     "subject.txt": "Your visit",
     "html.html": "<p>{{ texts.reminder }}</p>",
@@ -181,6 +184,27 @@ class TestOnASite:
         for _ in range(3):
             clinic.notify.archive()
         assert clinic.call("GET").json()["texts"] == {"reminder": "Ours"}
+
+    @pytest.mark.parametrize("is_fake", [False, True])
+    def test_the_light_client_and_its_fake_agree(self, clinic, is_fake, tmp_path):
+        deployment = clinic.site.deployment
+        (exported := tmp_path / "site.json").write_text(deployment.cli("config", "export").stdout)
+        real = Client(deployment.api_url, clinic.site.shop.key)
+        with FakeClient(site=exported) if is_fake else real as client:
+            tenants, which = client.tenants, (clinic.id, "visit", "en")
+            tenants.put(clinic.id)
+            saved = tenants.set_texts(*which, {"reminder": "On {date}"})
+            assert is_fake or saved.previews["sms"].body == "On Mar 1, 2027"
+            for bad in ({"reminder": "{day}"}, {"reminder": "a" * 1201}, {"other": "a"}, {}):
+                with pytest.raises(InvalidRequest, match="texts"):
+                    tenants.set_texts(*which, bad)
+            assert tenants.texts(*which).texts == saved.texts == {"reminder": "On {date}"}
+            plain = {"template": "visit", "variables": START, "tenant": clinic.id}
+            with pytest.raises(InvalidRequest, match="only a run gets"):
+                client.send("sms", clinic.who.sms, **plain)
+            tenants.delete_texts(*which)
+            with pytest.raises(NotFound):
+                tenants.texts(*which)
 
     def test_the_command_sets_shows_previews_and_deletes(self, clinic):
         cli, which = clinic.site.deployment.cli, (clinic.id, "visit", "en")

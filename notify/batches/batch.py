@@ -4,7 +4,8 @@ import json
 import os
 import re
 import socket
-from collections.abc import Iterable, Mapping
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
@@ -70,6 +71,26 @@ class RowResult:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class LeftOut:
+    """The rows of a corrected file that are no part of its batch, because they were sent before.
+
+    ``spans`` have the first and the last number of each run of such rows, in order. An invalid row
+    within a span is not left out.
+    """
+
+    rows: int = 0
+    spans: Sequence[Sequence[int]] = ()
+    sent_by: Sequence[str] = ()
+
+    def __contains__(self, number: int) -> bool:
+        after = bisect_right(self.spans, number, key=lambda span: span[0])
+        return after > 0 and number <= self.spans[after - 1][1]
+
+    def __str__(self) -> str:
+        return f"{self.rows} left out, which {' or '.join(self.sent_by)} has sent; --name sends all"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Batch:
     """A batch as it is stored."""
 
@@ -77,13 +98,14 @@ class Batch:
     state: str = RUNNING
     source: Mapping[str, Any] = field(default_factory=dict)
     """Where the rows come from: ``path`` and the file's format, ``schedule`` and the firing, or
-    ``replay`` and its request. Empty if a program supplies the rows."""
+    ``replay`` and its request. Empty if a program supplies the rows. A corrected file's also has
+    ``left_out``."""
     corrections: Mapping[str, str] | None = None
     """Personal data that a replay needs, kept only until it ends."""
     fingerprint: str = ""
     rate: float = 0.0
     total: int | None = None
-    """The number of rows, once the whole source has been read."""
+    """The number of rows that are not ``left_out``, once the whole source has been read."""
     cursor: int = 0
     """Every row up to this number has been dealt with."""
     published: Mapping[str, int] = field(default_factory=dict)
@@ -106,6 +128,10 @@ class Batch:
     def sent(self) -> int:
         """Rows that RabbitMQ has confirmed."""
         return sum(self.published.values())
+
+    @property
+    def left_out(self) -> LeftOut:
+        return LeftOut(**self.source.get("left_out", {}))
 
     @property
     def is_published(self) -> bool:

@@ -15,6 +15,7 @@ from itertools import islice
 from typing import Final, TypeVar
 
 from notify.archive.ids import latest_states
+from notify.batches.batch import CANCELLED as BATCH_CANCELLED
 from notify.batches.batch import FINISHED, PUBLISHED, Batch, Row
 from notify.batches.preview import prepare_row
 from notify.batches.store import SENT as LETTER_SENT
@@ -138,6 +139,19 @@ def reconcile(
                 summary.missing.append(result)
             on_outcome(result)
     return summary
+
+
+def rows_not_withheld(batch: Batch, numbers: Sequence[int], stores: Stores) -> Iterator[int]:
+    """Of these valid rows of a complete or cancelled batch, yields those that no cancellation has
+    stopped. A dead letter is among them, because it can be replayed. Raises ``Unavailable``."""
+    batches = BatchStore(stores.database)
+    withheld = (CANCELLED, NOT_FOUND, WAITING) if batch.state == BATCH_CANCELLED else (CANCELLED,)
+    for page in _pages(numbers):
+        own = batches.own_ids(batch.name, page[0], page[-1])
+        found = _look_up([(own.get(n, f"{batch.name}:{n}"), 1) for n in page], batch, stores)
+        for number, (_, outcome, _) in zip(page, found, strict=True):
+            if outcome not in withheld:
+                yield number
 
 
 def _with_ids(rows: Iterable[Row], batch: Batch, batches: BatchStore) -> Iterator[tuple[Row, str]]:

@@ -142,11 +142,12 @@ def preview(
     settings: Settings,
     *,
     rejected: Callable[[Row], None] = lambda _: None,
+    valid: Callable[[Row], None] = lambda _: None,
     watch: Callable[[BatchPreview], None] = lambda _: None,
     strict: bool = False,
 ) -> BatchPreview:
-    """Checks all rows in bounded memory. Calls ``rejected`` with each invalid row, and ``watch``
-    after every row.
+    """Checks all rows in bounded memory. Calls ``rejected`` or ``valid`` with each row, and
+    ``watch`` after it.
 
     A row whose template values no provider takes is invalid only if ``strict``. Sending publishes
     it, so that it stops no other row, and becomes a dead letter.
@@ -167,6 +168,7 @@ def preview(
                 summary.first_rejected = summary.first_rejected or row
                 rejected(row)
             else:
+                valid(row)
                 summary.add(row, notification, settings)
                 summary.repeated += seen.is_duplicate(
                     f"{notification.channel} {notification.recipient}"
@@ -213,9 +215,17 @@ class DuplicateDetector:
         self._database.execute("BEGIN")
 
     def is_duplicate(self, text: str) -> bool:
-        hashed = int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), signed=True)
-        found = self._database.execute("INSERT OR IGNORE INTO seen VALUES (?)", (hashed,))
+        """Whether the text was seen before. From now on, it was."""
+        found = self._database.execute("INSERT OR IGNORE INTO seen VALUES (?)", (_hash(text),))
         return found.rowcount == 0
+
+    def __contains__(self, text: str) -> bool:
+        found = self._database.execute("SELECT 1 FROM seen WHERE hash = ?", (_hash(text),))
+        return found.fetchone() is not None
 
     def close(self) -> None:
         self._database.close()
+
+
+def _hash(text: str) -> int:
+    return int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), signed=True)

@@ -9,14 +9,22 @@ from functools import cached_property
 from itertools import chain
 from typing import Any, BinaryIO, Final
 
-from notify.batches.batch import Batch, Row
+from notify.batches.batch import Batch, LeftOut, Row
 from notify.batches.columns import RowBuilder, file_columns
 from notify.batches.kept_templates import keep_template, use_version
 from notify.batches.old_fingerprints import earlier_fingerprints
 from notify.config import Settings
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.stores.template_versions import TemplateVersions
-from notify.tables import Layout, Notation, Table, csv_table, seekable_copy
+from notify.tables import (
+    Layout,
+    Notation,
+    Table,
+    csv_table,
+    is_consent_heading,
+    seekable_copy,
+    skip_option,
+)
 from notify.templates import Template, Templates
 
 STDIN: Final = "-"
@@ -80,6 +88,8 @@ class RecipientFile:
         self._content = hashlib.sha256()
         for chunk in self._table.chunks():
             self._content.update(chunk)
+        self.left_out = LeftOut()
+        """The rows that ``rows`` passes over."""
         self.notice = ""
         """Says so if a batch continues with an earlier version of its template."""
 
@@ -117,6 +127,22 @@ class RecipientFile:
         """The error of an invalid row, with the option that skips its column if that can help."""
         return InvalidInput(f"{row.error(self.name)}{self._table.skip_remedy(row.column)}")
 
+    def refuse_consent_columns(self) -> None:
+        """Makes ``rows`` refuse a file with an ignored column that looks like consent.
+
+        This is for a new batch or schedule. One that has been accepted is not stopped halfway.
+        """
+        self._table.refuse_consent_columns(
+            lambda heading: (
+                f"remove the rows of those who have not agreed, and use {skip_option(heading)}"
+            )
+        )
+
+    def ignored_consent(self) -> list[str]:
+        """The headings for which it would be refused, once the rows have been read."""
+        unknown = (each for each in self.layout.ignored if self._columns.meanings(each) is None)
+        return [*filter(is_consent_heading, unknown)]
+
     def keep_template(self, versions: TemplateVersions) -> None:
         """Keeps the template for a new batch of this file."""
         if self.template:
@@ -137,8 +163,10 @@ class RecipientFile:
         """Whether these are the rows that the batch began with.
 
         If only the template has changed since, they are rendered with the batch's version from now
-        on. Raises ``LedgerUnavailable``, and as ``template`` does.
+        on. The rows that the batch has left out stay out. Raises ``LedgerUnavailable``, and as
+        ``template`` does.
         """
+        self.left_out = batch.left_out
         with suppress(ConfigError, InvalidNotification):
             if batch.fingerprint in self.fingerprints:
                 return True
@@ -165,7 +193,8 @@ class RecipientFile:
             templates=self._templates,
             settings=self._settings,
         )
-        yield from map(builder.row, self._table.rows(after))
+        rows = map(builder.row, self._table.rows(after))
+        yield from (row for row in rows if row.problem or row.number not in self.left_out)
 
     @cached_property
     def _encodings(self) -> list[str]:

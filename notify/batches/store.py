@@ -45,6 +45,7 @@ _RUNNABLE: Final = (RUNNING, PAUSED, PUBLISHED)
 # The stored JSON of a batch's source begins with its kind.
 _REPLAY: Final = '{"replay"'
 _SCHEDULE: Final = '{"schedule"'
+_FILE: Final = '{"path"'
 _JSON: Final = ("source", "corrections", "published")
 _TIMES: Final = ("beat_at", "created_at", "changed_at")
 _UPDATE_LETTER: Final = update(REPLAY_LETTERS).where(
@@ -127,6 +128,23 @@ class BatchStore(Database):
         if before is not None:
             query = query.where(BATCHES.c.created_at < micros(before))
         return self._batches(query.limit(limit))
+
+    def of_files(self, *, since: datetime) -> list[Batch]:
+        """Lists the batches of files that were created ``since``, oldest first."""
+        query = select(BATCHES).where(
+            BATCHES.c.created_at >= micros(since),
+            BATCHES.c.source.startswith(_FILE, autoescape=True),
+        )
+        return self._batches(query.order_by(BATCHES.c.created_at, BATCHES.c.name))
+
+    def own_ids(self, name: str, first: int, last: int) -> dict[int, str]:
+        """The ids of the stored rows from ``first`` to ``last``, by number."""
+        columns = BATCH_ROWS.c
+        query = select(columns.number, columns.id).where(
+            columns.batch == name, columns.number.between(first, last)
+        )
+        with self.reading() as connection:
+            return {row.number: row.id for row in connection.execute(query)}
 
     def unfinished(self, *, paused: bool = False, limit: int | None = None) -> list[Batch]:
         """Lists the running, the interrupted and perhaps the ``paused`` batches, newest first."""

@@ -79,6 +79,7 @@ def _facts(batch: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]
         "published": batch.sent,
         **(counts or {}),
         "rejected": batch.rejected,
+        **_left_out(batch),
         "not_published": batch.failed,
         "channels": dict(batch.published),
         "repeats_at_most": batch.repeats,
@@ -90,6 +91,11 @@ def _facts(batch: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]
         "created_at": utc(batch.created_at) if batch.created_at else "",
         "changed_at": utc(batch.changed_at) if batch.changed_at else "",
     }
+
+
+def _left_out(batch: Batch) -> dict[str, Any]:
+    left_out = batch.left_out
+    return {"left_out": left_out.rows, "sent_by": left_out.sent_by} if left_out.rows else {}
 
 
 @batch.command("show")
@@ -338,6 +344,7 @@ def report(batches: BatchStore, batch: Batch, *, as_json: bool) -> int:
         "rows": batch.total,
         "published": batch.sent,
         "rejected": batch.rejected,
+        **_left_out(batch),
         "errors": errors,
         "repeats_at_most": batch.repeats,
     }
@@ -345,6 +352,8 @@ def report(batches: BatchStore, batch: Batch, *, as_json: bool) -> int:
     lines = [f"{batch.sent} of {batch.total} published"]
     if batch.rejected:
         lines.append(f"  {batch.rejected} rejected")
+    if batch.left_out.rows:
+        lines.append(f"  {batch.left_out}")
     for error, number in errors.items():
         lines.append(f"  {number} not published: {error}")
     if batch.repeats:

@@ -3,7 +3,7 @@
 import csv
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
@@ -12,6 +12,7 @@ import click
 
 from notify.batches import Batch, Row, check_name, open_batches
 from notify.batches.batch import CANCELLED, PAUSED
+from notify.batches.corrected_files import RowHashes, find_repeats
 from notify.batches.preview import BatchPreview, preview
 from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
 from notify.batches.store import BatchStore
@@ -22,7 +23,13 @@ from notify.cli.file_preview import preview_facts, preview_text
 from notify.cli.progress import progress
 from notify.cli.send_options import FileOptions
 from notify.cli.table_layout import row_warnings
-from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
+from notify.errors import (
+    ConfigError,
+    InvalidInput,
+    InvalidNotification,
+    LedgerUnavailable,
+    UsageError,
+)
 from notify.lookup.spreadsheets import csv_cell
 from notify.stores.template_versions import TemplateVersions
 
@@ -41,26 +48,12 @@ def send_file(
         versions = context.stores.template_versions
         batch = _find_batch(batches, versions, file, given)
         if batch is None:
-            name = _names(file, given)[0]
-            summary = _check_rows(context, file, name, given)
-            _report_invalid(summary, file, given)
-            _report_unsendable(summary, file)
-            if not _confirm(context, summary, file, given, as_json=as_json):
+            batch = _new_batch(context, file_format, file, given, as_json=as_json)
+            if batch is None:
                 echo("nothing was published")
                 return FAILED
-            if file_format.path != STDIN:
-                path = context.caller.absolute(Path(file_format.path))
-                file_format = replace(file_format, path=str(path))
-            batch = Batch(
-                name=name,
-                source=file_format.to_dict(),
-                fingerprint=file.fingerprint,
-                rate=given.rate,
-                total=summary.rows,
-                actor=context.by,
-            )
             file.keep_template(versions)
-            batches.add(batch)
+            file.left_out = batches.add(batch).left_out
         elif not file.continues(batch, versions) or (batch.is_complete and file.notice):
             raise InvalidInput(
                 f"batch {batch.name} exists with another file, other options or another version of"
@@ -71,6 +64,45 @@ def send_file(
         elif batch.state == PAUSED:
             raise UsageError(f"batch {batch.name} is paused: notify batch resume {batch.name}")
         return publish_and_report(context.settings, batches, batch, file, as_json=as_json)
+
+
+def _new_batch(
+    context: Context,
+    file_format: FileFormat,
+    file: RecipientFile,
+    given: FileOptions,
+    *,
+    as_json: bool,
+) -> Batch | None:
+    """Checks the rows, and leaves out those that were sent. Returns None if the user declines."""
+    name, path = _names(file, given)[0], file_format.path
+    if path != STDIN:
+        path = str(context.caller.absolute(Path(path)))
+    source = replace(file_format, path=path).to_dict()
+    with closing(RowHashes()) as hashes:
+        summary = _check_rows(context, file, name, given, hashes.add)
+        _report_invalid(summary, file, given)
+        _report_unsendable(summary, file)
+        if path != STDIN and not given.name:
+            file.left_out = find_repeats(context.stores, path, summary.rejected, hashes)
+        if file.left_out.rows:
+            source["left_out"] = asdict(file.left_out)
+            summary = _check_rows(context, file, name, replace(given, rejects=None))
+        if not _confirm(context, summary, file, given, as_json=as_json):
+            return None
+        if path != STDIN and (summary.rejected or file.left_out.rows):
+            try:
+                context.stores.batch_contents.keep(name, hashes.pages())
+            except LedgerUnavailable as error:
+                warn(f"a correction of this file will be refused: {error}")
+    return Batch(
+        name=name,
+        source=source,
+        fingerprint=file.fingerprint,
+        rate=given.rate,
+        total=summary.rows,
+        actor=context.by,
+    )
 
 
 def preview_file(
@@ -123,8 +155,13 @@ def _find_batch(
 
 
 def _check_rows(
-    context: Context, file: RecipientFile, name: str, given: FileOptions
+    context: Context,
+    file: RecipientFile,
+    name: str,
+    given: FileOptions,
+    valid: Callable[[Row], None] = lambda _: None,
 ) -> BatchPreview:
+    file.refuse_consent_columns()
     with (
         _rejects_writer(context.caller, given.rejects) as rejected,
         progress(f"checking {file.name}", None) as update,
@@ -134,9 +171,14 @@ def _check_rows(
             update(summary.rows, f"{summary.rejected} invalid" if summary.rejected else "")
 
         summary = preview(
-            file.rows(name), context.settings, rejected=rejected, watch=watch, strict=given.strict
+            file.rows(name),
+            context.settings,
+            rejected=rejected,
+            valid=valid,
+            watch=watch,
+            strict=given.strict,
         )
-    if not summary.rows:
+    if not summary.rows and not file.left_out.rows:
         echo(f"notify: warning: {file.name}: has no rows, so there is nothing to send", err=True)
     return summary
 
@@ -175,6 +217,8 @@ def _confirm(
         return True
     if not as_json:
         echo(preview_text(preview_facts(summary, file.layout, context.settings, given.rate)))
+        if file.left_out.rows:
+            echo(str(file.left_out))
     return given.yes or not sys.stdin.isatty() or click.confirm("Publish?", default=False)
 
 

@@ -103,7 +103,8 @@ def format_of(batch: Batch, path: str | None = None) -> FileFormat:
         raise UsageError(f"{batch.name} is a replay: notify dead replays show {batch.name}")
     if not batch.source:
         raise UsageError(f"batch {batch.name} was started by a program; run that again")
-    file_format = FileFormat(**{**batch.source, "path": path or batch.source["path"]})
+    options = {key: value for key, value in batch.source.items() if key != "left_out"}
+    file_format = FileFormat(**options | {"path": path or batch.source["path"]})
     if file_format.path == STDIN and path is None:
         raise UsageError(f"batch {batch.name} was read from a pipe; name its content with --file")
     return file_format

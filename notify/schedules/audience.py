@@ -6,6 +6,7 @@ Another host takes a new one, and resumes the batch only if the rows are the sam
 """
 
 import json
+import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
@@ -47,6 +48,8 @@ from notify.schedules.schedule import (
 from notify.schedules.snapshots import delete_abandoned, mark_in_use, snapshot_path
 from notify.stores import Stores
 from notify.templates import Templates
+
+log = logging.getLogger(__name__)
 
 _CHECKED_ROWS: Final = 20
 # The batches of schedules are kept for this long.
@@ -166,6 +169,9 @@ def run_audience(
                     # The next try reads the source again, which may have been repaired.
                     snapshot.unlink()
                     raise
+                if ignored := audience.ignored_consent():
+                    facts = {"schedule": schedule.name, "columns": ignored}
+                    log.warning("schedule ignores a column that looks like consent", extra=facts)
                 source = {"schedule": schedule.name, "planned": planned.isoformat()}
                 if template := audience.template:
                     keep_template(versions, template)
@@ -232,8 +238,8 @@ def open_audience(settings: Settings, batch: Batch) -> Iterator[Audience]:
 
 
 def check_audience(schedule: Schedule, settings: Settings) -> None:
-    """Raises ``InvalidInput`` if this host cannot import the function or read the file, or if the
-    file's first rows are all invalid."""
+    """Raises ``InvalidInput`` if this host cannot import the function or read the file, if the
+    file's first rows are all invalid, or if it has an ignored column that looks like consent."""
     if schedule.python is not None:
         _import_function(schedule.python)
     if schedule.file is None:
@@ -242,6 +248,7 @@ def check_audience(schedule: Schedule, settings: Settings) -> None:
         raise InvalidInput(f"file: must be an absolute path, and {schedule.file} is not")
     with _open_file(Path(schedule.file)) as file:
         audience = Audience(settings, schedule, datetime.now(schedule.tz), file)
+        audience.refuse_consent_columns()
         summary = preview(islice(audience.rows(schedule.name), _CHECKED_ROWS), settings)
     if summary.first_rejected is not None and summary.rejected == summary.rows:
         raise summary.first_rejected.error(schedule.file)

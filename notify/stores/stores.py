@@ -31,6 +31,7 @@ from notify.providers.routing import candidates
 from notify.redis_client.cluster import connect
 from notify.redis_client.connection import SharedRedis
 from notify.stores.archivers import ArchiverNotes
+from notify.stores.batch_contents import BatchContents
 from notify.stores.categories import Categories, MarketingCategories, RequiredCategories
 from notify.stores.inbox_changes import InboxChanges
 from notify.stores.inbox_deletions import InboxDeletions
@@ -209,6 +210,11 @@ class Stores:
     @property
     def digests(self) -> DigestStore:
         return self.ledger.digests
+
+    @_Once
+    def batch_contents(self) -> BatchContents:
+        redis = self.settings.redis
+        return BatchContents(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def template_versions(self) -> TemplateVersions:

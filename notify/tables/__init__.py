@@ -5,9 +5,10 @@ columns mean: the caller describes them with ``Columns``, and converts cells wit
 Errors name the file, line and column, and never quote a cell.
 """
 
+from notify.tables.consent import is_consent_heading, is_opt_out_heading
 from notify.tables.csv_text import csv_table
 from notify.tables.damage import spreadsheet_damage
-from notify.tables.headings import Columns, plain_name, shown_name
+from notify.tables.headings import Columns, column_options, plain_name, shown_name, skip_option
 from notify.tables.notation import NULLS, Notation, cell_text
 from notify.tables.rows import Layout, TableRow
 from notify.tables.table import Table, seekable_copy
@@ -20,9 +21,13 @@ __all__ = [
     "Table",
     "TableRow",
     "cell_text",
+    "column_options",
     "csv_table",
+    "is_consent_heading",
+    "is_opt_out_heading",
     "plain_name",
     "seekable_copy",
     "shown_name",
+    "skip_option",
     "spreadsheet_damage",
 ]

@@ -170,6 +170,8 @@ class Grid:
                 f"unknown {noun} {names}; rename or remove {pronoun}, {IGNORE_REMEDY}"
                 f"; known: {self._columns.known}",
             )
+        if problem := self._columns.consent_problem(extra):
+            raise self._error(number, problem)
         for column, remedy in self._columns.required.items():
             if not any(column in names for names in self._header if names):
                 raise self._error(number, f"column {column!r} is missing; {remedy}")

@@ -4,10 +4,12 @@ import re
 import shlex
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from typing import Final, Self
 
 from notify.core.recipient_syntax import trim
 from notify.errors import UsageError
+from notify.tables.consent import is_consent_heading
 
 APOSTROPHES: Final = ("strip", "keep")
 """What to do with an apostrophe at the start of a cell."""
@@ -49,6 +51,9 @@ class Columns:
     """The keys under which a file that is one JSON object may have its array of rows."""
     refuses_hidden: bool = False
     """Whether a row that a workbook hides or filters out is invalid."""
+    consent_remedy: Callable[[str], str] | None = None
+    """If given, a file is refused even with ``ignore_extra`` if an unknown heading looks like
+    consent. It returns what to do about that heading."""
 
     ignore_extra: bool = False
     """Skip unknown and unnamed columns instead of refusing them."""
@@ -147,20 +152,30 @@ class Columns:
                 return f"has no column {shown_name(heading)}, which {option} names{names}"
         return ""
 
+    def consent_problem(self, unknown: Iterable[str]) -> str:
+        """Names the unknown headings that must not be ignored. Empty if there are none."""
+        if self.consent_remedy is None:
+            return ""
+        return "; ".join(
+            f"column {shown_name(each)} looks like consent, so it is not ignored:"
+            f" {self.consent_remedy(each)}"
+            for each in islice(filter(is_consent_heading, unknown), _SUGGESTIONS)
+        )
+
     def key_remedy(self, headings: Iterable[str] = ()) -> str:
         """Says how to choose the key column. It quotes only headings among ``likely_keys``."""
         present = {_compared(each): each for each in headings}
         likely = [present[each] for each in self.likely_keys if each in present]
-        return f"choose it with {_column_options(self.key, likely or ['HEADING'])}"
+        return f"choose it with {column_options(self.key, likely or ['HEADING'])}"
 
     def repeat_remedy(self, name: str, headings: Sequence[str]) -> str:
         """Continues the error for a column with several headings, if an option can help."""
         if len({*map(_compared, headings)}) > 1:
-            return f", or choose one with {_column_options(name, headings)}"
+            return f", or choose one with {column_options(name, headings)}"
         return "" if name == self.key else f", or use {skip_option(headings[0])}"
 
 
-def _column_options(name: str, headings: Sequence[str]) -> str:
+def column_options(name: str, headings: Sequence[str]) -> str:
     """The alternative options that read a column from each of these headings, ready for a shell."""
     values = (_printable(f"{name}={each}") for each in headings[:_SUGGESTIONS])
     return " or ".join(f"--column {shlex.quote(each)}" for each in values)

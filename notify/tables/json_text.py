@@ -100,8 +100,13 @@ def _line_breaks(text: str) -> int:
     return text.count("\n") + text.count("\r") - text.count("\r\n")
 
 
-def json_row(number: int, text: str, columns: Columns, layout: Layout, undecoded: str) -> TableRow:
-    """Parses one object. ``undecoded`` is the problem of bytes that could not be decoded."""
+def json_row(
+    file: str, number: int, text: str, columns: Columns, layout: Layout, undecoded: str
+) -> TableRow:
+    """Parses one object. ``undecoded`` is the problem of bytes that could not be decoded.
+
+    Raises ``InvalidInput`` for a key that looks like consent and would be ignored.
+    """
 
     def invalid(problem: str, column: str = "") -> TableRow:
         return TableRow(number=number, column=column, problem=problem)
@@ -131,6 +136,8 @@ def json_row(number: int, text: str, columns: Columns, layout: Layout, undecoded
             if names is None and not columns.ignore_extra:
                 remedy = f"rename or remove it, {IGNORE_REMEDY}"
                 return invalid(f"is not a known field; {remedy}", shown)
+            if names is None and (problem := columns.consent_problem([key])):
+                raise InvalidInput(f"{file}:{number}: {problem}")
             if shown not in layout.ignored and len(layout.ignored) < _LISTED_KEYS:
                 layout.ignored.append(shown)
         for name in names or ():

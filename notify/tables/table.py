@@ -122,6 +122,10 @@ class Table:
         self._columns = replace(columns, only_if_chosen=(*columns.only_if_chosen, column))
         return heading
 
+    def refuse_consent_columns(self, remedy: Callable[[str], str]) -> None:
+        """Sets ``Columns.consent_remedy`` for the readings that follow."""
+        self._columns = replace(self._columns, consent_remedy=remedy)
+
     def equivalent_encodings(self, names: Iterable[str]) -> list[str]:
         """Returns those values of ``encoding`` that give the same text, if it is not Unicode."""
         if self._is_workbook or self._is_unicode:
@@ -170,7 +174,7 @@ class Table:
             self.layout.suspect_rows = self.layout.first_suspect_line = 0
             for number, item in items:
                 if number > after:
-                    yield json_row(number, item, columns, self.layout, undecoded)
+                    yield json_row(self.name, number, item, columns, self.layout, undecoded)
             # Only now are all keys known. An object need not have one that is to be skipped.
             seen = self.layout.used.values()
             if seen and not after and (problem := columns.absent_problem(seen, with_skipped=False)):

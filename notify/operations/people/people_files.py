@@ -52,7 +52,18 @@ from notify.lookup.spreadsheets import (
     possible_texts,
     reversible_cell,
 )
-from notify.tables import NULLS, Columns, Notation, Table, TableRow, cell_text, plain_name
+from notify.tables import (
+    NULLS,
+    Columns,
+    Notation,
+    Table,
+    TableRow,
+    cell_text,
+    column_options,
+    is_opt_out_heading,
+    plain_name,
+    skip_option,
+)
 
 COLUMNS: Final = (
     *("id", "key", *REPLACED_FIELDS, "devices", "preferences", "name", "properties"),
@@ -79,7 +90,7 @@ _PREFERENCE_HEADING: Final = re.compile(
 _PROPERTY: Final = "property."
 _RECIPIENTS: Final = {"id": PERSON} | {channel: channel for channel in ADDRESS_CHANNELS}
 _KEY: Final = re.compile("[0-9a-f]{32}")
-_SWITCHES: Final = {"on": True, "off": False}
+_SWITCHES: Final = {"on": True, "off": False, "subscribed": True, "unsubscribed": False}
 _EARLIEST: Final = datetime(1970, 1, 2, tzinfo=UTC)
 _NOT_AS_EXPORTED: Final = "is not as notify person export writes it"
 
@@ -97,7 +108,16 @@ def people_columns() -> Columns:
         also_key=ADDRESS_CHANNELS,
         # HubSpot has both, and the first is often a landline.
         superseded={"phone_number": "mobile_phone_number"},
+        consent_remedy=_consent_remedy,
     )
+
+
+def _consent_remedy(heading: str) -> str:
+    if is_opt_out_heading(heading):
+        store = "convert it to a column preference.CATEGORY with on and off"
+    else:
+        store = f"store it with {column_options('preference.CATEGORY.CHANNEL', [heading])}"
+    return f"{store}, or use {skip_option(heading)}"
 
 
 def _column_of(heading: str) -> str | None:
@@ -131,9 +151,22 @@ def read_people(table: Table, settings: Settings) -> Iterator[PersonUpdate | Row
         try:
             if row.problem:
                 raise InvalidNotification(row.column, row.problem)
+            _check_not_reversed(row, table.layout.used)
             yield _update(row, settings)
         except InvalidNotification as error:
             yield Row.invalid(row.number, error)
+
+
+def _check_not_reversed(row: TableRow, headings: Mapping[str, str]) -> None:
+    """Under a heading such as "Unsubscribed", "yes" would switch a preference on."""
+    for name, cell in row.cells.items():
+        heading = headings.get(name, name)
+        is_mapped = name.startswith(_PREFERENCE) and _column_of(heading) != name
+        if is_mapped and cell is not None and is_opt_out_heading(heading):
+            text = trim(cell_text(cell))
+            if text.lower() not in _SWITCHES and not _is_empty(name, text):
+                problem = "is read from a column of opt-outs, where yes means off; write on or off"
+                raise InvalidNotification(name, problem)
 
 
 def _filled_cells(row: TableRow) -> dict[str, Any]:

@@ -247,3 +247,33 @@ def test_a_large_attachment_is_refused_with_a_remedy(run):
     for content in (row, [row]):
         write(json.dumps(content))
         assert "send a large attachment through the API" in run(*SEND).err
+
+
+CONSENT = "Accepts Email Marketing"
+SHOPIFY = [["Email", "Tax Exempt", CONSENT], [ADA, "no", "yes"], [BO, "no", "no"]]
+BY_EMAIL = ("--column", "Email", "--ignore-extra-columns")
+
+
+def as_json(rows):
+    return json.dumps([dict(zip(rows[0], row, strict=True)) for row in rows[1:]])
+
+
+@pytest.mark.parametrize("form", [text, FORMS["xlsx"], as_json])
+@pytest.mark.parametrize("command", [SEND, PEOPLE])
+def test_a_column_of_consent_is_refused_until_it_is_named(run, command, form):
+    write(form(SHOPIFY))
+    refused = run(*command, *BY_EMAIL, "--on-error", "skip")
+    assert refused.code == 2 and f"column '{CONSENT}' looks like consent" in refused.err
+    assert f"--skip-column '{CONSENT}'" in refused.err
+    assert run(*command, *BY_EMAIL, "--skip-column", CONSENT).code == 0
+    assert run(*SUPPRESS, *BY_EMAIL).code == 0
+
+
+def test_a_column_of_consent_becomes_a_preference_but_is_never_reversed(run, people):
+    write(text([["Email", "Unsubscribed"], [BO, "true"]]))
+    refused = run(*PEOPLE, *BY_EMAIL, "--column", "preference.news=Unsubscribed", "--yes")
+    assert refused.code == 2 and "where yes means off" in refused.err
+    write(text(SHOPIFY))
+    ran = run(*PEOPLE, *BY_EMAIL, "--column", f"preference.news.email={CONSENT}", "--yes")
+    assert ran.code == 0, ran.err
+    assert [people.get(id).preferences[0].enabled for id in (ADA, BO)] == [True, False]

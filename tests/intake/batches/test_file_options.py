@@ -5,8 +5,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.schedules.audience import Audience
+from notify.batches import Batch, open_batches
+from notify.batches.recipient_file import FileFormat, RecipientFile
+from notify.errors import InvalidInput
+from notify.schedules.audience import Audience, run_audience
 from notify.schedules.store import Schedules
+from notify.templates import Templates
 from tests.support.cli.running import shell_of
 from tests.support.intake import folders
 from tests.support.intake.bills import PHONE, TEMPLATE
@@ -58,3 +62,33 @@ def test_a_schedule_reads_its_file_with_the_same_options(deployment, path, monke
     assert row.notification.body == "Got 2500 2027-02-01"
     assert "is given twice" in shell(*command, "--file", str(path), *OPTIONS, "--column", "x").err
     assert "--sheet: applies only to --file" in shell(*command, PHONE, "--sheet", "March").err
+
+
+def test_a_consent_column_stops_a_new_schedule_but_no_waiting_one(deployment, tmp_path, caplog):
+    path = tmp_path / "list.csv"
+    values = {"cron": "0 9 * * *", "zone": "UTC", "channel": "sms", "body": "Hi", "file": str(path)}
+    values["ignore_extra_columns"] = True
+    path.write_text(f"recipient,Name\n{PHONE},Ada\n")
+    with Schedules(deployment.settings) as schedules:
+        waiting = schedules.add("waiting", values)
+        path.write_text(f"recipient,Opt-in\n{PHONE},yes\n")
+        with pytest.raises(InvalidInput, match="'Opt-in' looks like consent"):
+            schedules.add("new", values)
+        schedules.add("new", values | {"skip_column": ["Opt-in"]})
+    assert run_audience(deployment.settings, waiting, datetime.now(UTC)).sent == 1
+    assert "schedule ignores a column that looks like consent" in caplog.text
+
+
+def test_a_batch_that_began_with_a_consent_column_resumes(
+    deployment, tmp_path, monkeypatch, capsys
+):
+    path, settings = tmp_path / "list.csv", deployment.settings
+    path.write_text(f"recipient,body,Opt-in\n{PHONE},Hi,yes\n")
+    source = FileFormat(path=str(path), defaults={"channel": "sms"}, ignore_extra_columns=True)
+    with open_batches(settings) as batches, path.open("rb") as file:
+        fingerprint = RecipientFile(
+            source, file, settings, Templates(settings.templates)
+        ).fingerprint
+        batches.add(Batch(name="begun", source=source.to_dict(), fingerprint=fingerprint, total=1))
+    resumed = shell_of(deployment, monkeypatch, capsys)("batch", "resume", "begun")
+    assert (resumed.code, deployment.ready(priority="bulk")) == (0, 1), resumed.err

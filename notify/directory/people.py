@@ -196,7 +196,8 @@ class PersonStore:
         tenant: str | None = None,
     ) -> Person:
         """Stores preferences, also for a person who is not stored. A choice that is stored already
-        keeps its time and author, unless the recipient confirms somebody else's opt-out."""
+        keeps its time and author, unless the recipient confirms somebody else's opt-out, or ends
+        a channel's opt-in by switching off its category again."""
         return self.update(
             PersonUpdate(key=key, id=id, action="preference", choices=choices, tenant=tenant), by=by
         )

@@ -136,9 +136,11 @@ local function is_own_opt_out(name)
   return author == '' or author and is_recipient(author)
 end
 -- An opt-out that this change itself makes does not rule out the change's exceptions to it.
-local was_off = {}
+local was_off, had_opt_in = {}, {}
 for name, value in pairs(update.preferences and stored or {}) do
   was_off[name] = string.match(value, '^0 %d+ ')
+  local category = string.match(name, '^[pt]:.*:')
+  if category and string.match(value, '^1 ') then had_opt_in[category] = true end
 end
 local function is_opt_out(name)
   return is_own_opt_out(name) or was_off[name] and string.match(stored[name] or '', '^0 ')
@@ -172,8 +174,11 @@ local function prefer(name, choice, known_at, known_by)
       end
     end
   end
-  -- A person who confirms somebody else's opt-out makes it their own.
-  local confirms = choice == '0' and is_recipient(author) and not is_own_opt_out(name)
+  -- A person who confirms somebody else's opt-out makes it their own. An opt-out that ends a
+  -- channel's opt-in is a new one, too.
+  local ends_opt_in = name == whole and had_opt_in[category] and not known_at
+  local confirms = choice == '0' and is_recipient(author)
+    and (ends_opt_in or not is_own_opt_out(name))
   if choice == old_choice and choice ~= '' and not confirms then return end
   -- A choice for the whole category comes with the removal of those for its channels.
   local for_whole = choice == '' and chosen[whole]

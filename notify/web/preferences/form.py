@@ -1,12 +1,13 @@
 """The page's form: which boxes it shows, and what a submitted form changes. Pure."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from notify.config.categories import Category, ChoiceSource, effective_choice
 from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.tenant import Tenant
+from notify.core.times import micros
 from notify.directory.people import Choices
 from notify.operations.people.preferences import can_be_reached
 
@@ -68,3 +69,33 @@ def changes(categories: Mapping[str, Category], form: Mapping[str, object]) -> C
             # With no box left, channels that the category gains later must be off too.
             choices[name] = changed if any(ticked.values()) else {ALL_CHANNELS: False}
     return choices
+
+
+def latest_choice(person: Person) -> int:
+    """The time of the newest choice, which the form sends back as ``seen``."""
+    return max((micros(each.at) for each in person.all_preferences), default=0)
+
+
+def without_outdated(choices: Choices, person: Person, tenant: str | None, seen: int) -> Choices:
+    """Drops each opt-in that an opt-out has overtaken since the page was shown.
+
+    A form that is sent again, or from an old tab, thus undoes no unsubscribe.
+    """
+    later = {
+        (each.category, each.channel)
+        for each in person.all_preferences
+        if not each.enabled and each.tenant in (None, tenant) and micros(each.at) > seen
+    }
+    return _only(choices, lambda name, channel: not later & {(name, channel), (name, ALL_CHANNELS)})
+
+
+def only_opt_outs(choices: Choices) -> Choices:
+    return _only(choices, lambda name, channel: False)
+
+
+def _only(choices: Choices, may_opt_in: Callable[[str, str], bool]) -> Choices:
+    kept = {
+        name: {each: on for each, on in channels.items() if not on or may_opt_in(name, each)}
+        for name, channels in choices.items()
+    }
+    return {name: channels for name, channels in kept.items() if channels}

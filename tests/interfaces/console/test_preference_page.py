@@ -117,6 +117,44 @@ def test_a_form_that_was_opened_earlier_does_not_undo_an_unsubscribe(plain_page,
     assert chosen(people, key) == {("news", "*"): False, ("orders", "sms"): False}
 
 
+@pytest.mark.promise
+def test_a_reload_or_a_repeated_form_does_not_undo_an_unsubscribe(plain_page, url, people, key):
+    httpx.post(url, data=ONE_CLICK, timeout=30).raise_for_status()
+    (first,) = people.get_by_key(key).preferences
+    posted = []
+    plain_page.on("request", lambda each: each.post_data and posted.append(each.post_data))
+    plain_page.goto(url)
+    box(plain_page, "Newsletter", "Email").check()
+    save(plain_page)
+    with plain_page.expect_navigation():
+        plain_page.get_by_role("button", name="Unsubscribe from").click()
+    (second,) = people.get_by_key(key).preferences
+    assert (second.enabled, second.by) == (False, "recipient (preference page)")
+    assert second.at > first.at
+
+    plain_page.go_back()
+    plain_page.reload()
+    expect(box(plain_page, "Newsletter", "Email")).not_to_be_checked()
+    assert len(posted) == 2
+    form = {"Content-Type": "application/x-www-form-urlencoded"}
+    again = httpx.post(url, content=posted[0], headers=form, follow_redirects=True, timeout=30)
+    assert "You are unsubscribed" in again.text and "have been saved" not in again.text
+    assert people.get_by_key(key).preferences == (second,)
+
+
+def test_unsubscribing_saves_the_other_changes_and_enter_only_saves(plain_page, url, people, key):
+    plain_page.goto(url)
+    box(plain_page, "Orders", "SMS").uncheck()
+    with plain_page.expect_navigation():
+        box(plain_page, "Orders", "SMS").press("Enter")
+    assert chosen(people, key) == {("orders", "sms"): False}
+    box(plain_page, "Offers", "Email").check()
+    with plain_page.expect_navigation():
+        plain_page.get_by_role("button", name="Unsubscribe from").click()
+    expected = {("orders", "sms"): False, ("offers", "email"): True, ("news", "*"): False}
+    assert chosen(people, key) == expected
+
+
 def test_each_state_is_accessible_and_fits_a_phone(browser, site, url):
     with watched_page(browser, site.api_url, locale="de-AT") as page:
         page.goto(url)
@@ -172,7 +210,7 @@ def test_a_post_without_a_known_request_changes_nothing(site, url, people, key):
         (url, {"data": {"List-Unsubscribe": "x" * 300_000}}, 413),
         (url, {"files": {"List-Unsubscribe": b"One-Click"}}, 400),
         (general, {"data": ONE_CLICK}, 400),
-        (url, {"data": {"action": "save", "account.sms.was": "on", "gone.sms.was": "on"}}, 200),
+        (url, {"data": {"action": "save", "account.sms.was": "on", "gone.sms.was": "on"}}, 303),
     ]:
         assert httpx.post(target, timeout=30, **options).status_code == status, options.keys()
     assert chosen(people, key) == {}
@@ -184,7 +222,7 @@ def test_opting_in_is_limited_and_opting_out_never_is(url, people, key):
     off = {"action": "save", "news.email.was": "on"}
     with httpx.Client(timeout=60) as client:
         statuses = [client.post(url, data=form).status_code for form in [on, off] * 32]
-        assert statuses == [200, 200] * 30 + [429, 200] * 2
+        assert statuses == [303, 303] * 30 + [429, 303] * 2
         both = client.post(url, data=on | {"comments.email.was": "on"})
     assert (both.status_code, int(both.headers["Retry-After"]) > 0) == (429, True)
     assert chosen(people, key) == {("news", "*"): False, ("comments", "*"): False}

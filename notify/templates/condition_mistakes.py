@@ -27,6 +27,11 @@ QUOTED_NUMBER: Final = (
     "a number in quotes is ordered as a number, so '80331' < '9' is false; remove the quotes, or"
     " order alphabetically, as in zip|to_text < '9'"
 )
+_TWO_TEXTS: Final = "two texts in a row are joined into one; separate choices, as in ['a', 'b']"
+_PART_OF_TEXT: Final = "in with a text also matches any part of it; write a list, as in ['pro']"
+_ONE_CHOICE: Final = "a text with a comma is one choice; quote each, as in ['pro', 'team']"
+MAY_BE_MEANT: Final = frozenset((QUOTED_NUMBER, _TWO_TEXTS, _PART_OF_TEXT, _ONE_CHOICE))
+"""The findings that are only warnings. With every other one, a test has a fixed result."""
 _Junction = nodes.And | nodes.Or
 
 
@@ -39,10 +44,11 @@ def find_mistakes(environment: Environment, source: str) -> list[str]:
     for comparison in tag.find_all(nodes.Compare):
         found += _comparison_mistakes(comparison)
     for junction in _outermost_junctions(tag):
-        found = found or [*_junction_mistakes(junction)]
+        if MAY_BE_MEANT.issuperset(found):
+            found += _junction_mistakes(junction)
     tokens = (kind for _, kind, _ in environment.lex(source) if kind != "whitespace")
     if ("string", "string") in pairwise(tokens):
-        found.append("two texts in a row are joined into one; separate choices, as in ['a', 'b']")
+        found.append(_TWO_TEXTS)
     found += (QUOTED_NUMBER for _ in lines_ordering_quoted_numbers(tag))
     return [*dict.fromkeys(found)]
 
@@ -120,10 +126,10 @@ def _comparison_mistakes(node: nodes.Compare) -> Iterator[str]:
             yield "comparing a value with itself always has the same result; correct one side"
         elif operand.op in ("in", "notin"):
             if isinstance(_constant(right), str):
-                yield "in with a text also matches any part of it; write a list, as in ['pro']"
+                yield _PART_OF_TEXT
                 return
             if is_list and _has_joined_choices(_constant(right) or []):
-                yield "a text with a comma is one choice; quote each, as in ['pro', 'team']"
+                yield _ONE_CHOICE
         elif is_list and isinstance(left, nodes.Getattr):
             yield "this value is never a list; write choices as in ['pro', 'team']"
             return

@@ -12,7 +12,7 @@ from notify.core.properties import PROPERTY_NAME
 from notify.core.tenant import Tenant
 from notify.errors import InvalidNotification
 from notify.templates.comparisons import COMPARISON_TESTS, compare
-from notify.templates.condition_mistakes import find_mistakes
+from notify.templates.condition_mistakes import MAY_BE_MEANT, find_mistakes
 from notify.templates.environment import RenderingError, TemplateEnvironment
 from notify.templates.formats import FormatOptions
 from notify.templates.jinja2_internals import NodeTransformer
@@ -79,10 +79,20 @@ class WorkflowConditions:
             except ConditionError as error:
                 yield ConditionResult(key, condition, None, error.problem)
 
+    def errors(self) -> Iterator[str]:
+        """Yields the tests that have a fixed result, each with its key.
+
+        Checks refuse them. They do not keep the workflow from loading, so its runs go on.
+        """
+        return (f"{key}.if: {each}" for key, each in self._mistakes() if each not in MAY_BE_MEANT)
+
     def warnings(self) -> Iterator[str]:
-        """Yields the mistakes that leave a condition valid, each with its key."""
+        """Yields the forms that are probably, but not certainly, mistakes."""
+        return (f"{key}.if: {each}" for key, each in self._mistakes() if each in MAY_BE_MEANT)
+
+    def _mistakes(self) -> Iterator[tuple[str, str]]:
         for key, rule in self._rules.items():
-            yield from (f"{key}.if: {e}" for e in find_mistakes(self._environment, _source(rule)))
+            yield from ((key, each) for each in find_mistakes(self._environment, _source(rule)))
 
     def _compile(
         self, key: str, rule: Step | DigestRule, declared: Collection[str], has_digest: bool

@@ -158,7 +158,8 @@ def condition_warnings(directory: Path) -> Iterator[str]:
 
 
 def try_conditions(template: Template) -> Iterator[str]:
-    """Yields the problems of the workflow's conditions with the samples."""
+    """Yields the problems of the workflow's conditions: by their form, and with the samples."""
+    yield from template.conditions.errors()
     for each in template.preview_conditions():
         if each.error:
             yield f"{each.key}.if: with the samples, {each.error}"

@@ -200,30 +200,41 @@ CORRECT = (
 )
 
 
-def warnings_of(directory, workflow):
-    templates_with(directory, workflow.replace("$", "person.properties.")).get("w")
-    return [*condition_warnings(directory / "templates")]
+WARNINGS = ("any part of it", "is one choice", "a number in quotes", "two texts in a row")
+
+
+def findings_of(directory, workflow):
+    """The errors and the warnings of a workflow, which must load despite them."""
+    template = templates_with(directory, workflow.replace("$", "person.properties.")).get("w")
+    return [*template.conditions.errors()], [*condition_warnings(directory / "templates")]
 
 
 @pytest.mark.heavy
 @pytest.mark.parametrize(("remedy", "condition"), [(k, e) for k in MISTAKES for e in MISTAKES[k]])
-def test_a_mistaken_form_stays_valid_and_gets_a_warning(tmp_path, remedy, condition):
-    found = warnings_of(tmp_path, step_if(condition))
-    assert remedy in found[0].partition("workflow.toml: steps.1.if: ")[2]
+def test_a_mistaken_form_loads_and_is_an_error_if_its_result_is_fixed(tmp_path, remedy, condition):
+    errors, warnings = findings_of(tmp_path, step_if(condition))
+    found = warnings if remedy in WARNINGS else errors
+    assert remedy in found[0].partition("steps.1.if: ")[2]
 
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("condition", CORRECT)
 def test_a_correct_form_gets_no_warning(tmp_path, condition):
-    assert warnings_of(tmp_path, step_if(condition)) == []
+    assert findings_of(tmp_path, step_if(condition)) == ([], [])
 
 
-def test_config_check_and_the_doctor_warn_also_of_a_digests_condition(offline, tmp_path):
-    (found,) = warnings_of(tmp_path, EMAIL + 'digest = [{ wait = "1m", if = "total > 1,000" }]')
+def test_config_check_and_the_doctor_refuse_also_a_digests_condition(offline, tmp_path):
+    (found,), _ = findings_of(tmp_path, EMAIL + 'digest = [{ wait = "1m", if = "total > 1,000" }]')
     assert "digest.1.if: a comma" in found
     checked = offline("config", "check")
-    assert (checked.code, f"warning: {found}" in checked.out) == (0, True)
+    assert checked.code != 0 and found in checked.err
     assert found in offline("doctor").out
+
+
+def test_config_check_only_warns_of_a_form_that_may_be_meant(offline, tmp_path):
+    _, (found,) = findings_of(tmp_path, step_if("$a in 'professional'"))
+    checked = offline("config", "check")
+    assert (checked.code, f"warning: {found}" in checked.out) == (0, True)
 
 
 def test_a_file_that_orders_a_quoted_number_gets_one_warning(tmp_path):

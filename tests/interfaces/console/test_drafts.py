@@ -240,6 +240,15 @@ def test_a_change_must_fit_the_other_templates_and_the_sites_settings(http, temp
     assert "nothing is not in categories.toml" in str(problems)
 
 
+def test_a_condition_that_is_always_true_is_not_saved(http, templates):
+    before = (templates / "login/workflow.toml").read_text()
+    condition = "if = \"person.properties.plan == 'pro' or 'team'\""
+    workflow = before.replace('{ send = ["email"]', f'{{ {condition}, send = ["email"]')
+    (problem,) = post(http, templates, "save", {"workflow.toml": workflow}, "login")["problems"]
+    assert "always true" in problem["text"] and problem["file"] == "workflow.toml"
+    assert (templates / "login/workflow.toml").read_text() == before
+
+
 def test_a_channel_with_another_provider_gets_no_test(http, templates):
     for channel in ("sms", "person", "webhook", ""):
         (problem,) = post(http, templates, "test", {}, channel=channel)["problems"]

@@ -21,6 +21,7 @@ from jinja2.sandbox import ImmutableSandboxedEnvironment
 from notify.core.exact_json import ExactNumber, readable_json
 from notify.templates.filters import FILTERS, TESTS
 from notify.templates.formats import OPTIONS, FormatOptions
+from notify.templates.handlebars import handlebars_hint
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block
 from notify.templates.mentions import mark_mentions
 from notify.templates.positions import check_positions, filtered, verify_links
@@ -105,9 +106,9 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             variables = self.variables_of(tree)
             self._files.code[name] = self.compile(tree, name, name)
         except jinja2.TemplateSyntaxError as error:
-            return ParsedFile(
-                problems=problems or [(error.lineno, error.message or "is not a valid template")]
-            )
+            problem = error.message or "is not a valid template"
+            problem += handlebars_hint(text, error.lineno)
+            return ParsedFile(problems=problems or [(error.lineno, problem)])
         except (*_VALUE_ERRORS, MemoryError, SyntaxError):
             return ParsedFile(problems=[(1, "is not a valid template")])
         lines = {node.name: node.lineno for node in reversed([*tree.find_all(nodes.Name)])}

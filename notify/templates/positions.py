@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from html.parser import HTMLParser
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from jinja2 import TemplateRuntimeError, nodes
 
@@ -26,15 +26,28 @@ _LINKS: Final = {
     *((tag, "src") for tag in ("img", "v:fill", "v:image", "v:imagedata")),
     *((tag, "background") for tag in ("body", "table", "td")),
 }
+# Any scheme, such as an app's, except those whose links run code or name a local file.
+_SCHEME: Final = (
+    r"(?i:(?!(?:javascript|vbscript|livescript|data|blob|file|filesystem|intent|jar|view-source):)"
+    r"[a-z][a-z0-9+.-]{0,63})"
+)
+# After these schemes comes an address or a number instead of a host.
+_CONTACT: Final = "(?i:mailto|tel|sms)"
+_MAILBOX: Final = re.compile(r"""[^\s@,;:<>()"?]*+(?:@[^\s@,;:<>()"?]++)?""")
+_PHONE_NUMBER: Final = re.compile(r"\+?[0-9\s()./\u2010-\u2015-]*")
 # The host of a link comes from the template or a url variable. Other values may follow it.
-_ORIGIN: Final = re.compile(r"https?://[A-Za-z0-9.:-]+[/?#]|\ue000(?P<url>[0-9]+) \ue001[/?#&]")
+_ORIGIN: Final = re.compile(
+    rf"{_SCHEME}://[A-Za-z0-9._:-]+[/?#]|(?P<contact>{_CONTACT}):"
+    r"|\ue000(?P<url>[0-9]+) \ue001[/?#&]"
+)
 _ATTRIBUTES: Final = (
     "abbr, align, alt, aria-label, class, datetime, dir, height, lang, title, valign, width"
 )
 _COLOR_ATTRIBUTES: Final = ("bgcolor", "color", "fillcolor", "strokecolor", "style")
 _MISPLACED: Final = (
     "a value is not allowed here. It may appear between tags, in the quoted attributes"
-    f" {_ATTRIBUTES}, and in a link, either as a variable of type url or after the host"
+    f" {_ATTRIBUTES}, and in a link, either as a variable of type url or after the host,"
+    " mailto:, tel: or sms:"
 )
 _IN_COMMENT: Final = (
     "a value is not allowed in a comment, except in a conditional one: <!--[if mso]>…<![endif]-->"
@@ -48,7 +61,8 @@ _IN_JSON_STRING: Final = (
 # A surrogate that precedes each value inside a rendered link, until its position is verified.
 _URL_PART: Final = "\udbff"
 _AFTER_HOST: Final = re.compile(
-    r"""(?P<origin>=\s*(?:(")|')https?://[\w.:\[\]-]+[/?#])(?(2)[^"]*+|[^']*+)\Z""", re.I
+    rf"""(?P<origin>=\s*(?:(")|')(?:{_SCHEME}://[\w.:\[\]-]+[/?#]|{_CONTACT}:))"""
+    r"""(?(2)[^"]*+|[^']*+)\Z"""
 )
 
 
@@ -181,6 +195,8 @@ class _HtmlPositions(HTMLParser):
             node = self.marked[int(match[1])]
             encoded = isinstance(node, nodes.Filter) and node.name == "urlencode"
             part = "query" if re.search("[?#&]", target[: match.start()]) else "path"
+            if part == "path" and origin["contact"]:
+                part = "mailbox" if origin["contact"].lower() == "mailto" else "phone"
             guards[int(match[1])] = f"_encoded_{part}" if encoded else f"_{part}"
         return guards
 
@@ -250,6 +266,23 @@ def _in_path(encoded: str) -> str:
     return f"{_URL_PART}{_segment(encoded)}"
 
 
+def _as_mailbox(value: Any) -> str:
+    """A value after ``mailto:`` is one address or a part of one, and adds no other recipient."""
+    text = unmark(str(check_printable(value)))
+    if not (text.isprintable() and _MAILBOX.fullmatch(text)):
+        raise TemplateRuntimeError("a value after mailto: must be one email address")
+    return _in_path(quote(text, safe="@+"))
+
+
+def _as_phone(value: Any) -> str:
+    """A value after ``tel:`` has no service code, such as one that forwards calls."""
+    text = unmark(str(check_printable(value)))
+    if not _PHONE_NUMBER.fullmatch(text):
+        raise TemplateRuntimeError("a value after tel: or sms: must be a phone number")
+    # The zero in "+49 (0)30" is dialled only without the country's code.
+    return _in_path(re.sub("[^+0-9]", "", text.replace("(0)", "") if "+" in text else text))
+
+
 def _in_link_file(value: Any) -> str:
     return value if isinstance(value, CheckedUrl) else _segment(_encode(value))
 
@@ -268,6 +301,10 @@ GUARDS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "_color": _check_color,
     "_query": lambda value: _in_query(_encode(value)),
     "_path": lambda value: _in_path(_encode(value)),
+    "_mailbox": _as_mailbox,
+    "_phone": _as_phone,
+    "_encoded_mailbox": lambda encoded: _as_mailbox(unquote(unmark(encoded))),
+    "_encoded_phone": lambda encoded: _as_phone(unquote(unmark(encoded))),
     "_encoded_query": _in_query,
     "_encoded_path": _in_path,
     "_link_part": _in_link_file,

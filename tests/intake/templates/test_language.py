@@ -94,7 +94,11 @@ MISPLACED = [
     "<a href='https://a.example:{{ count }}/'>",
     "<a href='/{{ who }}'>",
     "<a href='javascript:go({{ who|urlencode }})'>",
-    "<a href='mailto:{{ who|urlencode }}'>",
+    "<a href='JavaScript://a.example/{{ who }}'>",
+    "<a href='data://a/{{ who }}'>",
+    "<a href='file://a/{{ who }}'>",
+    "<a href='shop://{{ who }}'>",
+    "<a href='{{ who }}://a/b'>",
     "<!--[if mso]><v:roundrect style='{{ who }}'><![endif]-->",
     "<!--[if mso]><style>{{ who }}</style><![endif]-->",
     "<!--[if mso]>{{ who }}><![endif]-->",
@@ -148,6 +152,65 @@ def test_only_a_url_is_a_link(tmp_path: Path, link: str) -> None:
 )
 def test_what_mails_are_made_of_is_taken(tmp_path: Path, text: str) -> None:
     assert problems(tmp_path, {"subject.txt": "Hi", "html.html": text}) == []
+
+
+def link_with(tmp_path: Path, href: str, title: str) -> str:
+    files = {"subject.txt": "Hi", "html.html": f'<a href="{href}">'}
+    template = load(tmp_path, files)
+    html = template.render("email", {**template.samples, "title": title}).html or ""
+    return html.removeprefix('<a href="').removesuffix('">')
+
+
+@pytest.mark.parametrize(
+    ("href", "title", "expected"),
+    [
+        ("mailto:{{ title }}", "a+b@example.com", "mailto:a+b@example.com"),
+        ("mailto:{{ title|urlencode }}", "o'hara&co@a.de", "mailto:o%27hara%26co@a.de"),
+        ("mailto:order-{{ title }}@a.de", "7", "mailto:order-7@a.de"),
+        ("mailto:a@a.de?subject={{ title }}", "7&bcc=b", "mailto:a@a.de?subject=7%26bcc%3Db"),
+        ("tel:{{ title }}", "+49 (0)30 123-45", "tel:+493012345"),
+        ("sms:{{ title }}?body={{ who }}", "(555) 010.99", "sms:55501099?body=Ada"),
+        ("shop://orders/{{ title }}", "../7?a", "shop://orders/..%2F7%3Fa"),
+    ],
+)
+def test_a_value_may_follow_a_fixed_scheme(
+    tmp_path: Path, href: str, title: str, expected: str
+) -> None:
+    assert link_with(tmp_path, href, title) == expected
+
+
+@pytest.mark.parametrize(
+    ("href", "title", "problem"),
+    [
+        ("mailto:{{ title }}", "a@a.de,b@b.de", "must be one email address"),
+        ("mailto:{{ title }}", "a@a.de?bcc=b", "must be one email address"),
+        ("tel:{{ title }}", "**21*123#", "must be a phone number"),
+        ("{% if not who %}tel:{% endif %}{{ title }}", "1", "a link must begin with"),
+        ("{% if not who %}a://b/{% endif %}javascript://b/{{ title }}", "1", "must begin with"),
+    ],
+)
+def test_a_value_cannot_change_what_a_link_does(
+    tmp_path: Path, href: str, title: str, problem: str
+) -> None:
+    with pytest.raises(InvalidNotification, match=problem):
+        link_with(tmp_path, href, title)
+
+
+@pytest.mark.parametrize(
+    ("text", "form"),
+    [
+        ("{{#each lines}}{{what}}{{/each}}", "{% for item in items %}"),
+        ("{{#if who}}{{#each lines}}", "{% if name %}…{% else %}"),
+        ("{{^who}}a{{/who}}", "{% if not name %}"),
+        ("{{> footer}}", "{% include"),
+        ("{{{ who }}}", "always escaped"),
+        ("{{ who # }}", ""),
+    ],
+)
+def test_a_handlebars_tag_gets_its_jinja_form(tmp_path: Path, text: str, form: str) -> None:
+    (found,) = problems(tmp_path, {"subject.txt": "Hi", "text.txt": f"Hi\n{text}"})
+    assert found.startswith("one/text.txt:2: ") and form in found
+    assert ("Handlebars" in found) == bool(form)
 
 
 def test_markup_of_a_macro_does_not_end_an_attribute(tmp_path: Path) -> None:

@@ -71,7 +71,7 @@ class RowResult:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class LeftOut:
+class RepeatedRows:
     """The rows of a corrected file that are no part of its batch, because they were sent before.
 
     ``spans`` have the first and the last number of each run of such rows, in order. An invalid row
@@ -130,8 +130,8 @@ class Batch:
         return sum(self.published.values())
 
     @property
-    def left_out(self) -> LeftOut:
-        return LeftOut(**self.source.get("left_out", {}))
+    def left_out(self) -> RepeatedRows:
+        return RepeatedRows(**self.source.get("left_out", {}))
 
     @property
     def is_published(self) -> bool:

@@ -13,7 +13,7 @@ from pathlib import PurePath
 from tempfile import TemporaryFile
 from typing import Final
 
-from notify.batches.batch import CANCELLED, Batch, LeftOut, Row
+from notify.batches.batch import CANCELLED, Batch, RepeatedRows, Row
 from notify.batches.outcomes import rows_not_withheld
 from notify.batches.preview import DuplicateDetector
 from notify.batches.store import BatchStore
@@ -54,7 +54,7 @@ class RowHashes:
         self._file.close()
 
 
-def find_repeats(stores: Stores, path: str, invalid: int, hashes: RowHashes) -> LeftOut:
+def find_repeats(stores: Stores, path: str, invalid: int, hashes: RowHashes) -> RepeatedRows:
     """Returns the rows to leave out of a file with this many ``invalid`` rows.
 
     Raises ``UsageError`` if it is a correction, but what was sent cannot be known, and
@@ -62,7 +62,7 @@ def find_repeats(stores: Stores, path: str, invalid: int, hashes: RowHashes) -> 
     """
     earlier = _corrected_batches(stores, path, invalid)
     if not earlier:
-        return LeftOut()
+        return RepeatedRows()
     spans: list[tuple[int, int]] = []
     rows, follows_repeat = 0, False
     with closing(DuplicateDetector()) as sent:
@@ -74,7 +74,7 @@ def find_repeats(stores: Stores, path: str, invalid: int, hashes: RowHashes) -> 
                 spans.append((spans.pop()[0] if follows_repeat else number, number))
                 rows += 1
             follows_repeat = is_repeat
-    return LeftOut(rows=rows, spans=spans, sent_by=[batch.name for batch in earlier])
+    return RepeatedRows(rows=rows, spans=spans, sent_by=[batch.name for batch in earlier])
 
 
 def _corrected_batches(stores: Stores, path: str, invalid: int) -> Sequence[Batch]:

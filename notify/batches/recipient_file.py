@@ -9,7 +9,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Any, BinaryIO, Final
 
-from notify.batches.batch import Batch, LeftOut, Row
+from notify.batches.batch import Batch, RepeatedRows, Row
 from notify.batches.columns import RowBuilder, file_columns
 from notify.batches.kept_templates import keep_template, use_version
 from notify.batches.old_fingerprints import earlier_fingerprints
@@ -88,7 +88,7 @@ class RecipientFile:
         self._content = hashlib.sha256()
         for chunk in self._table.chunks():
             self._content.update(chunk)
-        self.left_out = LeftOut()
+        self.left_out = RepeatedRows()
         """The rows that ``rows`` passes over."""
         self.notice = ""
         """Says so if a batch continues with an earlier version of its template."""

@@ -182,6 +182,7 @@ def column_options(name: str, headings: Sequence[str]) -> str:
 
 
 def skip_option(heading: str) -> str:
+    """The option that skips this heading, ready for a shell."""
     return f"--skip-column {shlex.quote(_printable(heading))}"
 
 

@@ -1,6 +1,7 @@
 """A corrected file sends only the rows that its earlier batch has not sent."""
 
 import json
+import shutil
 from collections import Counter
 from contextlib import closing
 from datetime import timedelta
@@ -10,11 +11,14 @@ from sqlalchemy import update
 
 from notify.archive.schema import BATCHES
 from notify.batches.store import BatchStore
+from notify.config import load_settings
 from notify.core.clock import site_now
 from notify.core.times import micros
 from notify.redis_client.connection import Command
 from notify.stores import Stores
 from tests.support.cli.running import shell_of
+from tests.support.deployment import ROOT
+from tests.support.intake import folders
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -111,3 +115,17 @@ def test_a_correction_is_refused_if_redis_has_lost_the_rows(deployment, send):
     refused = send(ADA, BO)
     assert refused.code == 2 and "Redis does not know which rows" in refused.err
     assert deployment.ready(priority="bulk") == 1
+
+
+def test_a_run_is_a_repeat_only_with_the_same_variables(deployment, send):
+    shutil.copy(
+        ROOT / "config/channels/optional/person.toml", deployment.directory / "config/channels"
+    )
+    deployment.settings = load_settings(environ=deployment.environ)
+    deployment.declare()
+    files = {"template.toml": folders.declared(who="name"), "sms.txt": "Hi {{ who }}"}
+    files["workflow.toml"] = 'category = "account"\nsteps = [{ send = ["sms"] }]'
+    folders.write(deployment.settings.templates, files, "hi")
+    runs = {"header": "recipient,var.who,channel", "options": ("--template", "hi")}
+    assert counts(send("u1,Ada,person", "u2,Bo,person", "u3,,person", **runs)) == (2, 0, 1)
+    assert counts(send("u3,Cy,person", "u2,Bob,person", "u1,Ada,person", **runs)) == (2, 1, 0)

@@ -679,6 +679,36 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/tenants/{id}/texts/{template}/{language}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Texts
+         * @description Returns a tenant's own texts. `GET /v1/templates` has the defaults.
+         */
+        get: operations["get_texts"];
+        /**
+         * Set Texts
+         * @description Replaces a tenant's texts for a template and a language. Runs that wait use the new ones.
+         *
+         *     They are refused if the template's samples could not be sent with them.
+         */
+        put: operations["set_texts"];
+        post?: never;
+        /**
+         * Delete Texts
+         * @description Deletes a tenant's texts for a template and a language, so that it gets the defaults.
+         */
+        delete: operations["delete_texts"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/topics/{topic}/subscribers": {
         parameters: {
             query?: never;
@@ -3865,14 +3895,14 @@ export interface components {
             /**
              * Tenant
              * @description A tenant's `id`, `name`, `logo_url`, `color` and `properties`. By default a sample, and
-             *     none with `{}`.
+             *     none with `{}`. The id of a stored tenant shows its own texts, and needs the scope `tenants`.
              * @example {
              *       "name": "Acme"
              *     }
              */
             tenant?: {
                 [key: string]: unknown;
-            } | null;
+            } | string | null;
             /**
              * Items
              * @description A digest's items, oldest first. Each overlays `variables`.
@@ -4635,6 +4665,20 @@ export interface components {
             /** Tenant */
             tenant: string;
         };
+        /**
+         * StoredTexts
+         * @description A tenant's texts for one template and language.
+         */
+        StoredTexts: {
+            /** Template */
+            template: string;
+            /** Language */
+            language: string;
+            /** Texts */
+            texts: {
+                [key: string]: string;
+            };
+        };
         /** Subscriber */
         Subscriber: {
             /** Id */
@@ -4793,6 +4837,11 @@ export interface components {
              */
             encoding?: string | null;
             /**
+             * Unfit Texts
+             * @description The tenant's texts that no longer fit the template, so that their defaults are shown.
+             */
+            unfit_texts?: string[];
+            /**
              * Conditions
              * @description The workflow's conditions. The content is rendered even if they would skip its channel.
              */
@@ -4820,6 +4869,30 @@ export interface components {
              * @description The languages into which it is translated.
              */
             languages?: string[];
+            /**
+             * Texts
+             * @description The texts that a tenant may word itself.
+             */
+            texts?: {
+                [key: string]: components["schemas"]["TemplateText"];
+            };
+        };
+        /** TemplateText */
+        TemplateText: {
+            /**
+             * Default
+             * @description The text for a tenant without its own, or one for each language.
+             */
+            default: string | {
+                [key: string]: string;
+            };
+            /** Max Length */
+            max_length: number;
+            /**
+             * Placeholders
+             * @description The names that the text may have in braces.
+             */
+            placeholders: string[];
         };
         /** TemplateVariable */
         TemplateVariable: {
@@ -5011,6 +5084,40 @@ export interface components {
              * @description The `cursor` of the next page, or null on the last one.
              */
             next: string | null;
+        };
+        /** TextFields */
+        TextFields: {
+            /**
+             * Texts
+             * @description Plain text with the template's placeholders, by name. The others get their defaults.
+             * @example {
+             *       "reminder": "See you on {date} at {time}."
+             *     }
+             */
+            texts: {
+                [key: string]: string;
+            };
+        };
+        /**
+         * TextsWithPreviews
+         * @description The texts are stored.
+         */
+        TextsWithPreviews: {
+            /** Template */
+            template: string;
+            /** Language */
+            language: string;
+            /** Texts */
+            texts: {
+                [key: string]: string;
+            };
+            /**
+             * Previews
+             * @description Each channel's content, with the template's samples.
+             */
+            previews: {
+                [key: string]: components["schemas"]["TemplatePreview"];
+            };
         };
         /** TopicPage */
         TopicPage: {
@@ -9205,6 +9312,269 @@ export interface operations {
                 };
             };
             /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_texts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's id. */
+                id: string;
+                /** @description A template that has `[texts]`. */
+                template: string;
+                /** @description A language tag, such as `de` or `pt-BR`. */
+                language: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredTexts"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    set_texts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's id. */
+                id: string;
+                /** @description A template that has `[texts]`. */
+                template: string;
+                /** @description A language tag, such as `de` or `pt-BR`. */
+                language: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TextFields"];
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TextsWithPreviews"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    delete_texts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's id. */
+                id: string;
+                /** @description A template that has `[texts]`. */
+                template: string;
+                /** @description A language tag, such as `de` or `pt-BR`. */
+                language: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The texts are deleted, or were not stored. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
             503: {
                 headers: {
                     [name: string]: unknown;

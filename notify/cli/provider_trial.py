@@ -48,6 +48,11 @@ def send_directly(
     # It loads libcurl, which the other commands here do not need.
     from notify.providers.http_provider import HttpProvider
 
+    if settings.has_accounts:
+        raise InvalidInput(
+            f"{settings.name} sends only through tenants' accounts; test one with"
+            f' "notify providers test {settings.name} --tenant ID"'
+        )
     provider = build_provider(settings)
     try:
         if isinstance(provider, HttpProvider):

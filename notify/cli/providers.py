@@ -174,6 +174,7 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
 @click.option(
     "--to", "recipient", required=True, help="Send to this phone number, address, URL or device."
 )
+@click.option("--tenant", metavar="ID", help="Send through this tenant's account at the provider.")
 @click.option("--subject", help="Set the subject, or the title of a push notification.")
 @click.option(
     "--body",
@@ -195,6 +196,7 @@ def test(
     name: str,
     channel: str | None,
     recipient: str,
+    tenant: str | None,
     subject: str | None,
     body: str,
     data: str | None,
@@ -207,6 +209,10 @@ def test(
     A success closes the provider's breaker, and ends its streaks of failed attempts.
     """
     channel, settings = find_provider(context.settings, name, channel)
+    if tenant is not None:
+        from notify.operations.tenants.accounts import Accounts
+
+        settings = Accounts.on(context.stores, by=context.by).bound(tenant, name)
     content: dict[str, Any] = {"subject": subject, "body": body}
     if data is not None:
         content["data"] = read_data(data)
@@ -230,7 +236,10 @@ def test(
         account = ProviderAccount(channel=channel, provider=name)
         # A provider can be tested before Redis is set up.
         with suppress(Unavailable, ConfigError):
-            context.stores.limits.forgive(account, receipts=False)
+            stores = context.stores
+            stores.limits.forgive(account, receipts=False)
+            if tenant and (own := stores.tenants.get(tenant).account(name)):
+                stores.redis.execute(stores.accounts.success_command(tenant, own))
 
 
 @providers.command("vapid-key")

@@ -1,6 +1,7 @@
 """``notify send``: one notification, now or at an instant; or a file of them."""
 
 import sys
+from collections.abc import Sequence
 from dataclasses import fields, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -46,7 +47,7 @@ from notify.cli.send_options import (
     to_option,
 )
 from notify.client import SendingClient
-from notify.config import ProfileProvider, SmtpProvider
+from notify.config import AnyProvider, ProfileProvider, SmtpProvider
 from notify.core.attachments import Attachment
 from notify.core.channels import CHANNELS
 from notify.core.clock import site_now
@@ -370,12 +371,21 @@ def _show_steps(context: Context, run: Notification) -> None:
     print_json(preview_run(run, context.settings, context.stores))
 
 
+def _providers_for(context: Context, notification: Notification) -> Sequence[AnyProvider]:
+    """The channel's providers, or the accounts of the notification's tenant."""
+    providers = configured_channel(notification.channel, context.settings).providers
+    if not any(each.has_accounts for each in providers):
+        return providers
+    from notify.operations.tenants.accounts import Accounts
+
+    return Accounts.on(context.stores, by=context.by).providers_for(notification)
+
+
 def _show_request(context: Context, notification: Notification) -> None:
     """The body of the request that the first provider for this recipient would make."""
     from notify.providers.http_provider import RequestComposer
 
-    channel = configured_channel(notification.channel, context.settings)
-    found = candidates(channel.providers, notification)
+    found = candidates(_providers_for(context, notification), notification)
     provider = next((each for each in found if isinstance(each, ProfileProvider)), None)
     if provider is None:
         raise UsageError("--preview: no provider with a profile is configured for this recipient")
@@ -391,7 +401,7 @@ def _show_mail(context: Context, notification: Notification, target: str) -> Non
     from notify.providers.email.api_requests import EmailRequests
     from notify.providers.email.message import MailComposer
 
-    configured = configured_channel("email", context.settings).providers
+    configured = _providers_for(context, notification)
     providers = candidates(configured, notification) or configured
     provider = next((p for p in providers if isinstance(p, SmtpProvider) or p.is_email_api), None)
     if isinstance(provider, SmtpProvider):

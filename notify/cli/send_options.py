@@ -70,7 +70,7 @@ label_option = click.option(
     "--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."
 )
 tenant_option = click.option(
-    "--tenant", metavar="ID", help="Send a workflow or an inbox item for this tenant."
+    "--tenant", metavar="ID", help="Send it for this tenant, and through its accounts."
 )
 channels_option = click.option(
     "--channels",

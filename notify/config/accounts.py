@@ -7,17 +7,20 @@ from typing import Final
 from pydantic import SecretStr
 
 from notify.config.channels import ChannelSettings
-from notify.config.hints import unusable_values
+from notify.config.email_placeholders import ADDRESS_VALUES
+from notify.config.profile_keys import KeyProblem
 from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.settings import Settings
 from notify.core.accounts import ACCOUNT_CHANNELS, AccountValues, StoredAccount
 from notify.core.channels import has_phone_numbers
 from notify.core.number_forms import all_forms
+from notify.core.recipient_syntax import address_problem
 from notify.errors import InvalidNotification
 
 MAX_VALUE: Final = 256
 MAX_SECRET: Final = 8192
 _NUMBER: Final = re.compile(r"\+?[0-9 ().-]*[0-9][0-9 ().-]*")
+_FILE_KEY: Final = re.compile(r"(secrets\.\w+)_file\b")
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,36}")
 
 
@@ -49,10 +52,8 @@ def check_account(provider: ProfileProvider, account: AccountValues) -> None:
     """Raises ``InvalidNotification`` for the first unusable value or secret, quoting neither."""
     _check_table("values", account.values, provider.tenant_values, MAX_VALUE)
     _check_table("secrets", account.secrets, provider.tenant_secrets, MAX_SECRET)
-    bound = bind(provider, account)
-    table = {"profile": bound.profile, "values": bound.values}
-    if problem := unusable(bound) or next(unusable_values(table, {}), None):
-        raise InvalidNotification(*problem.split(": ", 1))
+    if problem := next(_problems(bind(provider, account)), None):
+        raise InvalidNotification(*problem)
     if not (account.values or account.secrets):
         listed = provider.tenant_values or provider.tenant_secrets
         key = "values" if provider.tenant_values else "secrets"
@@ -61,13 +62,18 @@ def check_account(provider: ProfileProvider, account: AccountValues) -> None:
 
 def unusable(bound: ProfileProvider) -> str | None:
     """Returns the first value or secret that bound settings lack or cannot use, and why."""
-    problem = next(bound.key_problems(), None)
-    try:
-        if problem is None and bound.receipt_spec:
-            bound.check_receipt_key(f"secrets.{bound.receipt_spec.secret}")
-    except ValueError as error:
-        problem = str(error)
-    return problem and re.sub(r"(secrets\.\w+)_file\b", r"\1", problem)
+    return next(map(str, _problems(bound)), None)
+
+
+def _problems(bound: ProfileProvider) -> Iterator[KeyProblem]:
+    """Names a secret as an account does, where it is no file."""
+    for key, text in bound.unusable_keys():
+        yield KeyProblem(key.removesuffix("_file"), _FILE_KEY.sub(r"\1", text))
+    if (spec := bound.profile.receipts) and (problem := bound.receipt_key_problem(spec)):
+        yield KeyProblem(f"secrets.{spec.secret}", problem)
+    for name in ADDRESS_VALUES if bound.is_email_api else ():
+        if name in bound.values and address_problem(bound.values[name]):
+            yield KeyProblem(f"values.{name}", "must be one email address, without a name")
 
 
 def misfit(settings: Settings, stored: StoredAccount, account: AccountValues) -> str | None:

@@ -14,7 +14,7 @@ from notify.config.providers import (
     ProfileProvider,
     SmtpProvider,
 )
-from notify.config.types import is_loopback
+from notify.config.sandbox_address import has_sandbox_address
 
 _Provider = TypeVar("_Provider", bound=AnyProvider)
 
@@ -29,22 +29,13 @@ def is_sandbox(
     provider: AnyProvider | Mapping[str, Any], environ: Mapping[str, str] = os.environ
 ) -> bool:
     """Whether a provider, or its table, has the sandbox's address. Its name does not matter."""
-    table = vars(provider) if isinstance(provider, AnyProvider) else provider
-    if table.get("type") == "smtp":
-        host, port = str(table.get("host")), environ.get("NOTIFY_SANDBOX_SMTP_PORT") or "8026"
-        is_its_host = is_loopback(host) or host == environ.get("NOTIFY_SANDBOX_HOST")
-        return is_its_host and str(table.get("port")) == port
-    values = table.get("values")
-    url = environ.get("NOTIFY_SANDBOX_HTTP") or "http://127.0.0.1:8025"
-    texts = values.values() if isinstance(values, dict) else ()
-    diverted = bool(table.get("sandbox"))
-    if isinstance(provider, ProfileProvider):  # A webhook to a fixed URL is not diverted.
-        diverted &= provider.to_recipient or provider.has_sandbox_service
-    return diverted or any(f"{each}/".startswith(f"{url}/") for each in texts)
+    if not isinstance(provider, AnyProvider):
+        return bool(provider.get("sandbox")) or has_sandbox_address(provider, environ)
+    return provider.is_diverted or has_sandbox_address(vars(provider), environ)
 
 
 def without_standby_sandboxes(
-    providers: Sequence[_Provider], environ: Mapping[str, str] = os.environ
+    providers: Sequence[_Provider], environ: Mapping[str, str] | None = None
 ) -> list[_Provider]:
     """Leaves out each sandbox that would only get what a real provider has not sent.
 
@@ -52,7 +43,13 @@ def without_standby_sandboxes(
     """
     if len(providers) < 2:
         return list(providers)
-    real = [each for each in providers if not is_sandbox(each, environ)]
+    real = [
+        each
+        for each in providers
+        if not (each.is_sandbox if environ is None else is_sandbox(each, environ))
+    ]
+    if len(real) == len(providers):
+        return real
     real_names = {each.name for each in real}
     kept, is_behind_real = [], any(each.weight for each in real)
     for each in providers:

@@ -16,6 +16,8 @@ _MIME: Final = _MIME_BASE64 | {"email.mime"}
 # The growth by base64, and by the line breaks that MIME adds to it.
 _BASE64: Final = 4 / 3
 _LINE_BREAKS: Final = 78 / 76
+ADDRESS_VALUES: Final = ("sender", "reply_to", "unsubscribe_mailto")
+"""The values of an email API's profile that must be one address each."""
 
 
 def _forms(field: str, *more: str) -> set[str]:

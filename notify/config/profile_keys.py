@@ -5,10 +5,21 @@ A key is written as in a channel's file: ``values.sender`` or ``secrets.token_fi
 
 import re
 from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
 
 from pydantic import Field
 
 from notify.config.types import Strict
+
+
+class KeyProblem(NamedTuple):
+    """What is wrong with one value or secret."""
+
+    key: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.key}: {self.text}"
 
 
 class Mistake(Strict):
@@ -57,19 +68,19 @@ class Choice(Strict):
     about: str
     options: tuple[Option, ...] = Field(min_length=2)
 
-    def problems(self, given: Collection[str]) -> Iterator[str]:
+    def problems(self, given: Collection[str]) -> Iterator[KeyProblem]:
         """Yields the keys that are missing, beside those that are ``given``."""
         complete = [each for each in self.options if all(key in given for key in each.needs)]
         used = {key for each in complete for key in each.needs}
         for option in self.options:
             if begun := [key for key in option.needs if key in given and key not in used]:
                 missing = (key for key in option.needs if key not in given)
-                yield from (f"{key}: is required with {begun[0]}" for key in missing)
+                yield from (KeyProblem(key, f"is required with {begun[0]}") for key in missing)
         if not any(key in given for each in self.options for key in each.needs):
             usual, *others = self.options
             instead = ", or ".join(" and ".join(each.needs) for each in others)
             for key in usual.needs:
-                yield f"{key}: is required by the profile, unless you set {instead}"
+                yield KeyProblem(key, f"is required by the profile, unless you set {instead}")
 
 
 def keys_of(values: Iterable[str], secrets: Iterable[str]) -> list[str]:

@@ -83,6 +83,7 @@ def sandbox_warnings(settings: Settings, environ: Mapping[str, str] = os.environ
             if not real or provider.name in real:
                 continue
             rivals = [e for e in providers if describe_lists(e) == describe_lists(provider)]
+            rivals = [e for e in rivals if e.has_accounts == provider.has_accounts]
             is_standby = provider not in without_standby_sandboxes(rivals, environ)
             if provider.countries or not is_standby or name in WITHOUT_PURPOSES:
                 yield (

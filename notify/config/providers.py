@@ -1,6 +1,7 @@
 """The ``[[providers]]`` of a channel: the settings of each type of provider."""
 
 import inspect
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
@@ -28,7 +29,7 @@ from notify.config.email_placeholders import (
     carried_by,
 )
 from notify.config.limits import BreakerSettings, LimitSettings
-from notify.config.profile_keys import keys_of, unknown_keys
+from notify.config.profile_keys import KeyProblem, keys_of, unknown_keys
 from notify.config.profiles import (
     OF_RECIPIENT,
     PLACEHOLDER,
@@ -48,6 +49,7 @@ from notify.config.provider_templates import (
     TemplateName,
 )
 from notify.config.proxy_hosts import HostPattern
+from notify.config.sandbox_address import has_sandbox_address
 from notify.config.senders import SenderPatterns
 from notify.config.types import (
     CertificateFile,
@@ -161,6 +163,16 @@ class AnyProvider(Strict):
         return bool(self.categories or self.applications)
 
     @cached_property
+    def is_sandbox(self) -> bool:
+        """Whether it has the sandbox's address, according to this process's environment."""
+        return self.is_diverted or has_sandbox_address(vars(self), os.environ)
+
+    @property
+    def is_diverted(self) -> bool:
+        """Whether its setting ``sandbox`` gives its requests to the sandbox."""
+        return False
+
+    @cached_property
     def has_accounts(self) -> bool:
         """Whether it sends only for tenants, each with an account of its own."""
         return False
@@ -231,18 +243,22 @@ class AnyProvider(Strict):
         """The ``FEATURES`` that an email may use if it is to go through this provider."""
         return frozenset()
 
-    def check_receipt_key(self, name: str) -> None:
-        """Raises ``ValueError``, with this name, if the ``receipt_key`` is malformed."""
-        spec = self.receipt_spec
+    def _check_receipt_key(self, name: str) -> None:
+        if problem := self.receipt_key_problem(self.receipt_spec):
+            raise ValueError(f"{name}: {problem}")
+
+    def receipt_key_problem(self, spec: ReceiptSpec | None) -> str | None:
+        """Returns why the ``receipt_key`` cannot verify such receipts, if it cannot."""
         if spec is None or self.receipt_key is None:
-            return
+            return None
         try:
             if spec.check == "standard-webhooks":
                 read_signing_secret(self.receipt_key)
             elif spec.check in _PUBLIC_KEY_BYTES:
                 check_public_key(self.receipt_key, _PUBLIC_KEY_BYTES[spec.check])
         except ValueError as error:
-            raise ValueError(f"{name}: {error}") from None
+            return str(error)
+        return None
 
 
 class ProviderText(Strict):
@@ -367,17 +383,20 @@ class ProfileProvider(AnyProvider):
         known = profile_named(values["profile"], info).declared_keys
         raise _all_of(unknown_keys((key for key in given if key not in invalid), known), errors)
 
-    def key_problems(self) -> Iterator[str]:
-        """Yields each value or secret that is unknown, missing or malformed, with its key."""
-        profile, given = self.profile, keys_of(self.values, self.secrets)
-        yield from unknown_keys(given, profile.declared_keys)
+    def _key_problems(self) -> Iterator[str]:
+        yield from unknown_keys(keys_of(self.values, self.secrets), self.profile.declared_keys)
         yield from self._tenant_key_problems()
+        yield from map(str, self.unusable_keys())
+
+    def unusable_keys(self) -> Iterator[KeyProblem]:
+        """Yields each value or secret that is missing, or has a form that cannot work."""
+        profile, given = self.profile, keys_of(self.values, self.secrets)
         given += keys_of(self.tenant_values, (f"{name}_file" for name in self.tenant_secrets))
         spared = ("values.key_id", "secrets.secret_file") if self.aws_role else ()
         for key, required in profile.declared_keys.items():
             unused = key in spared or (self.has_sandbox_service and key.startswith("secrets."))
             if required and key not in given and not unused:
-                yield f"{key}: is required by the profile"
+                yield KeyProblem(key, "is required by the profile")
         for choice in profile.choices:
             yield from choice.problems(given)
         yield from self._mistakes(tolerated=False)
@@ -400,17 +419,17 @@ class ProfileProvider(AnyProvider):
                 elif self.aws_role and name in ("key_id", "secret"):
                     yield f"{key} is replaced by aws_role"
 
-    def _mistakes(self, *, tolerated: bool) -> Iterator[str]:
+    def _mistakes(self, *, tolerated: bool) -> Iterator[KeyProblem]:
         for name, declared in self.profile.values.items():
             found = declared.mistake(self.values[name]) if name in self.values else None
             if found and found.tolerated == tolerated:
-                yield f"values.{name}: {found.advice}"
+                yield KeyProblem(f"values.{name}", found.advice)
 
     @model_validator(mode="after")
     def _check_names(self) -> Self:
         if self.aws_role:
             self._check_aws_role()
-        if problems := list(self.key_problems()):
+        if problems := list(self._key_problems()):
             raise _all_of(problems)
         if self.profile.request.signer == "standard-webhooks":
             for name in self.secrets.keys() & {"secret_file", "previous_file"}:
@@ -419,7 +438,7 @@ class ProfileProvider(AnyProvider):
                 except ValueError as error:
                     raise ValueError(f"secrets.{name}: {error}") from None
         if self.receipt_spec is not None:
-            self.check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
+            self._check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
         if self.receipts_topics and not (self.receipt_spec and self.receipt_spec.format == "sns"):
             raise ValueError(f"receipts_topics: is not used by the profile {self.profile.name}")
         return self
@@ -550,6 +569,11 @@ class ProfileProvider(AnyProvider):
         """Whether the sandbox stands in for a push service or for WhatsApp."""
         return self.sandbox is not None and {*self.profile.channels} <= {*SANDBOX_SERVICES}
 
+    @property
+    def is_diverted(self) -> bool:
+        """A webhook to a fixed URL is not diverted."""
+        return bool(self.sandbox) and (self.to_recipient or self.has_sandbox_service)
+
     @cached_property
     def size_limit(self) -> int:
         """The lowest of the profile's size limits, in whatever unit, or 0 if it has none."""
@@ -574,7 +598,7 @@ class ProfileProvider(AnyProvider):
         """A setting that ``config check`` recommends, if there is one."""
         if self.aws_role and find_spec("botocore") is None:
             return NEEDS_BOTOCORE
-        if mistakes := "; ".join(self._mistakes(tolerated=True)):
+        if mistakes := "; ".join(map(str, self._mistakes(tolerated=True))):
             return mistakes
         if self.text.truncate and (self.is_email_api or not self.size_limit):
             return f"remove text.truncate, which has no effect with the profile {self.profile.name}"
@@ -849,7 +873,7 @@ class SmtpProvider(AnyProvider):
             if needed != bool(getattr(self, key)):
                 by = f"by receipts {self.receipts.name}" if self.receipts else "without receipts"
                 raise ValueError(f"{key}: is {'required' if needed else 'not used'} {by}")
-        self.check_receipt_key("receipts_secret_file")
+        self._check_receipt_key("receipts_secret_file")
         return self
 
     @cached_property

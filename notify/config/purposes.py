@@ -45,6 +45,11 @@ class Purpose(NamedTuple):
         return listing or [each for each in providers if not each.is_dedicated]
 
 
+def without_accounts(providers: Sequence[_Settings]) -> list[_Settings]:
+    """Returns the providers for messages whose tenant has no account."""
+    return [each for each in providers if not each.has_accounts]
+
+
 def purpose_name(provider: AnyProvider) -> str:
     """Returns a name that the providers with the same lists share. It is stored with a STOP."""
     lists = provider.categories, provider.applications
@@ -58,6 +63,7 @@ def has_purpose(channel: str, kind: Kind) -> bool:
 
 def divided_by_purpose(channel: str, providers: Sequence[_Settings]) -> Iterator[list[_Settings]]:
     """Yields each set of providers that match the same recipients, if one of them has a list."""
+    providers = without_accounts(providers)
     dedicated = [each for each in providers if each.is_dedicated]
     for each in () if channel in WITHOUT_PURPOSES else dedicated:
         alike = [other for other in providers if other.matches == each.matches]
@@ -81,7 +87,11 @@ def for_category(channel: str, providers: Sequence[_Settings], category: str) ->
     if channel in WITHOUT_PURPOSES:
         return [*providers]
     applications = {"", *(name for each in providers for name in each.applications or ())}
-    names = {e.name for name in applications for e in Purpose(category, name).choose(providers)}
+    purposes, shared = [Purpose(category, e) for e in applications], without_accounts(providers)
+    names = {each.name for purpose in purposes for each in purpose.choose(shared)}
+    for each in providers:
+        if each.has_accounts and any(purpose.is_admitted_by(each) for purpose in purposes):
+            names.add(each.name)
     return [each for each in providers if each.name in names]
 
 

@@ -21,6 +21,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.placeholders import ENDPOINT_HOST
 from notify.delivery.claiming import ClaimedMessage, Postponed
+from notify.delivery.own_accounts import OwnAccounts
 from notify.delivery.pipeline import Attempt, Pipeline
 from notify.delivery.reads import ClaimReads
 from notify.delivery.reservation import Reservation
@@ -80,7 +81,7 @@ class DeliveryPipeline(Pipeline):
         return replace(reservation, name=provider.name, provider=provider)
 
     def _reserve(
-        self, envelope: Envelope, on_trial: bool
+        self, envelope: Envelope, on_trial: bool, accounts: OwnAccounts | None = None
     ) -> Reservation | PermanentFailure | Postponed:
         """Reserves a provider, and tries again if that fails and the endpoint's URL has changed.
 

@@ -25,6 +25,7 @@ from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Wait
 from notify.core.runs import ROUTER
 from notify.delivery.claiming import ID_TAKEN
 from notify.delivery.evaluating import EvaluatingPipeline
+from notify.delivery.own_accounts import OwnAccounts
 from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.reads import ClaimReads
 from notify.delivery.reservation import Reservation
@@ -45,14 +46,16 @@ class EventPipeline(EvaluatingPipeline):
         super().__init__(name, settings, **parts)
         self._publisher = GroupPublisher(self.stores.publisher)
 
-    def _problem(self, notification: Notification) -> str | None:
+    def _problem(self, notification: Notification, accounts: OwnAccounts | None) -> str | None:
         try:
             check_event(notification.data)
         except InvalidNotification as error:
             return str(error)
         return None
 
-    def _reserve(self, envelope: Envelope, on_trial: bool) -> Reservation:
+    def _reserve(
+        self, envelope: Envelope, on_trial: bool, accounts: OwnAccounts | None = None
+    ) -> Reservation:
         """Returns an empty reservation, because an event uses none of a provider's limits."""
         return Reservation(name=ROUTER)
 

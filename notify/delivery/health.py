@@ -13,9 +13,9 @@ from contextlib import contextmanager, suppress
 from enum import Enum, auto
 from typing import Final
 
-from notify.config import AnyProvider
+from notify.config import AnyProvider, BreakerSettings
 from notify.core.message import Envelope
-from notify.core.outcomes import Accepted, DeliveryFailure, FaultScope, Outcome
+from notify.core.outcomes import Accepted, DeliveryFailure, FaultScope, Outcome, Reason
 from notify.core.times import micros
 from notify.delivery.probes import Probes
 from notify.delivery.reservation import Reservation
@@ -52,10 +52,20 @@ class Consuming(Enum):
 
 def keeps_consuming(statuses: Sequence[ProviderStatus]) -> bool:
     """Whether a queue whose providers have these statuses needs no pause."""
-    return any(each.bypass or each.availability is Availability.USABLE for each in statuses)
+    return any(
+        each.bypass or each.has_accounts or each.availability is Availability.USABLE
+        for each in statuses
+    )
 
 
-def _breaker_result(outcome: Outcome, first_attempt: bool) -> SendResult:
+def _breaker_of(provider: AnyProvider) -> BreakerSettings:
+    """A provider with tenants' accounts has no breaker, because each account has one."""
+    if provider.has_accounts:
+        return provider.breaker.model_copy(update={"enabled": False})
+    return provider.breaker
+
+
+def breaker_result(outcome: Outcome, first_attempt: bool) -> SendResult:
     """Returns what an outcome says to the provider's breaker.
 
     A rate limit is no outage: a campaign can cause it, and the slow-down protects the provider.
@@ -138,7 +148,7 @@ class ProviderHealth:
                 samples = {name: each for name, each in self._samples.items() if each != Sample()}
                 self._samples |= {name: Sample() for name in samples}
             try:
-                yield samples, {name: each.breaker for name, each in self._providers.items()}
+                yield samples, {name: _breaker_of(each) for name, each in self._providers.items()}
             except LedgerUnavailable:
                 with self._samples_lock:
                     for name, sample in samples.items():
@@ -170,7 +180,7 @@ class ProviderHealth:
     def record(self, reservation: Reservation, outcome: Outcome, seconds: float) -> None:
         """Counts a send for the next report. A send through an open breaker is reported at once."""
         name, is_sent = reservation.name, isinstance(outcome, Accepted)
-        result = _breaker_result(outcome, reservation.first_attempt)
+        result = breaker_result(outcome, reservation.first_attempt)
         failed, refused = result != "ok", result in ("refused", "error")
         # A few messages that are refused again and again say nothing about the account.
         is_evidence = reservation.first_attempt or not refused
@@ -234,6 +244,23 @@ class ProviderHealth:
         if is_news and evidence is not FailureKind.RECIPIENT and not self.against(route):
             self._report_soon()
 
+    def record_failing_account(
+        self, reservation: Reservation, failure: DeliveryFailure, name: str, *, retry_in: float
+    ) -> None:
+        """Adds a tenant's failing account to its provider's streak, which any success ends.
+
+        The failures with the same ``name`` count as one.
+        """
+        assert reservation.route is not None
+        now, code = self._limits.instant(), failure.code or failure.reason
+        is_outage = evidence_of(failure) in (FailureKind.OUTAGE, FailureKind.SILENCE)
+        is_brief = is_outage and failure.reason is not Reason.PROVIDER_DENIED
+        evidence = FailureKind.OUTAGE if is_brief else FailureKind.ACCOUNT
+        due = now + round(retry_in * 1e6)
+        line = Failure(name, reservation.at, now, due, evidence, code, reservation.route)
+        with self._samples_lock:
+            self._samples[reservation.name].results.fail(line, of_any_route=True)
+
     def against(self, route: Route) -> Mapping[str, Sequence[Streak]]:
         """Returns the streaks that speak against a route, for each provider that has any.
 
@@ -289,7 +316,7 @@ class ProviderHealth:
             each.name: streaks
             for each in providers
             if (streaks := streaks_of(self.channel, each, self._states[each.name])).failing
-            and each.breaker.enabled
+            and _breaker_of(each).enabled
         }
 
     def bypass_in(self, name: str) -> float | None:

@@ -13,6 +13,7 @@ from notify.config.categories import Category, effective_choice, unknown_categor
 from notify.config.zonenames import zone
 from notify.core.conditions import Conditions
 from notify.core.history import Cause
+from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -51,7 +52,7 @@ def with_tenants_sender(envelope: Envelope, tenant: Tenant) -> Envelope:
     """Gives an email the sender that its tenant has now, or returns the same envelope."""
     message = envelope.notification
     # A provider that may have an earlier attempt recognises only the same email.
-    if envelope.provider or not tenant.stored:
+    if envelope.provider or not tenant.stored or message.kind is not Kind.MESSAGE:
         return envelope
     names = {*Conditions.of(message.labels).of_tenant}.intersection(SENDER_FIELDS)
     current = {name: getattr(tenant, name) for name in names}

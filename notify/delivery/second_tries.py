@@ -11,6 +11,7 @@ from notify.config.channels import PhoneSettings
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.second_tries import deadline, is_eligible, second_envelope
+from notify.delivery.own_accounts import OwnAccounts
 from notify.delivery.providers import Providers
 from notify.ledger.second_tries import SecondTry
 from notify.providers.template_choice import lacks_template_entry
@@ -31,13 +32,19 @@ class SecondTryRule:
         return envelope.notification.priority in self._priorities and is_eligible(envelope)
 
     def after_acceptance(
-        self, envelope: Envelope, provider: str, clock: Callable[[], datetime]
+        self,
+        envelope: Envelope,
+        provider: str,
+        clock: Callable[[], datetime],
+        accounts: OwnAccounts | None = None,
     ) -> SecondTry | None:
         """Returns what to send if this provider reports the message as undelivered."""
         if not (self.is_possible(envelope) and self._providers.reports_on(provider)):
             return None
         second = second_envelope(envelope, provider)
-        if not self._providers.untried(second.notification, self.excluded(second)):
+        if not self._providers.untried(
+            second.notification, self.excluded(second), accounts=accounts
+        ):
             return None
         now = clock()
         until = deadline(second, self._within, now)

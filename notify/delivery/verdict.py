@@ -86,6 +86,8 @@ class ClaimFacts:
     """Whether an attempt with an unknown outcome is repeated, whichever provider had it."""
     has_items: bool = False
     """Whether Redis is known to have a digest's items, which it keeps from their due time on."""
+    is_misrouted: bool = False
+    """Whether the tenant's accounts have changed since a provider was chosen."""
 
 
 class Proceed:
@@ -97,9 +99,9 @@ class AwaitRestore:
 
 
 class NewSender(NamedTuple):
-    """The verdict to queue an email again as ``envelope``, with the tenant's current sender.
+    """The verdict to queue a message again as ``envelope``, because its tenant has another sender.
 
-    The choice of a provider depends on the sender.
+    The choice of a provider depends on an email's sender, and on the tenant's accounts.
     """
 
     envelope: Envelope
@@ -115,6 +117,8 @@ def judge(facts: ClaimFacts) -> Verdict:
     verdict = _judge_kind(facts)
     if verdict is AWAIT_RESTORE or isinstance(verdict, PermanentFailure):
         return verdict
+    if verdict is PROCEED and facts.is_misrouted:
+        verdict = NewSender(facts.envelope)
     return _too_old(facts) or verdict
 
 
@@ -165,7 +169,7 @@ def _judge_kind(facts: ClaimFacts) -> Verdict:
 
 
 def _judge_plain(facts: ClaimFacts) -> Verdict:
-    """Checks the tenant of a plain notification, because an inbox item can have a tenant."""
+    """Checks the tenant of a plain notification, if it has one."""
     if missing := _lost_tenant(facts):
         return AWAIT_RESTORE if facts.restoring else missing
     return PROCEED
@@ -174,7 +178,7 @@ def _judge_plain(facts: ClaimFacts) -> Verdict:
 def _judge_message(facts: ClaimFacts) -> Verdict:
     message, person, tenant = facts.envelope.notification, facts.person, facts.tenant
     if person is None:  # another publisher has labelled it
-        return _erased(facts) or _stopped(facts) or PROCEED
+        return _erased(facts) or _stopped(facts) or _judge_plain(facts)
     # An erased address may belong to this person now.
     is_erased = facts.recipient.erased and not person.has(message.channel, message.recipient)
     if is_erased or person.erased_since(message.created_at):

@@ -20,7 +20,7 @@ from notify.core.changes import TENANTS
 from notify.core.clock import site_now
 from notify.core.times import micros
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key, state_key
-from notify.directory.tenants import ACCOUNT_FIELD, ACCOUNT_HEALTH, TENANT_INDEX_FUNCTIONS
+from notify.directory.tenants import ACCOUNT_FIELD, TENANT_INDEX_FUNCTIONS, health_key
 from notify.errors import LedgerUnavailable
 from notify.redis_client.commands import Command, Script
 from notify.redis_client.connection import Replication, SharedRedis
@@ -96,14 +96,14 @@ local function after(seconds) return string.format('%.0f', now + seconds * 10000
 local function save() redis.call('HSET', KEYS[2], provider, cjson.encode(health)) end
 """
 
-# Further ARGV: 1 for a denial, what it says to the breaker, 1 for a trial, and the breaker's
-# shortest and longest time. Returns since when the account is failing, unless that was reported.
+# Further ARGV: as how many failures it counts, what it says to the breaker, 1 for a trial, and the
+# breaker's shortest and longest time.
 _FAIL: Final = Script(
     _HEALTH
     + f"""
-local is_denial, result, is_trial, shortest, longest = unpack(ARGV, 4)
-health.failures = (health.failures or 0) + 1
-if is_denial == '1' or health.failures >= {FAILURES_IN_A_ROW} then
+local failures, result, is_trial, shortest, longest = unpack(ARGV, 4)
+health.failures = (health.failures or 0) + failures
+if health.failures >= {FAILURES_IN_A_ROW} then
   health.since = health.since or after(0)
 end
 if result == '' then
@@ -115,7 +115,7 @@ elseif health.since and (is_trial == '1' or not health.trial_at) then
 end
 if result ~= '' then health.refusing = result ~= 'failed' end
 save()
-return not health.reported and health.since or false
+return {{health.since or 0, health.reported and 1 or 0}}
 """
 )
 
@@ -195,18 +195,20 @@ class AccountStore:
         account: StoredAccount,
         breaker: BreakerSettings,
         *,
-        is_denial: bool,
+        failures: int,
         result: str,
         is_trial: bool,
-    ) -> int | None:
-        """Counts a failed send. Returns since when the account is failing, unless that is reported.
+    ) -> tuple[int, bool]:
+        """Counts a failed send as so many ``failures``.
 
-        ``result`` is "failed" for an outage, "refused", or "" if the breaker ignores the failure.
+        ``result`` is "failed" for an outage, "" if the breaker ignores the failure, and anything
+        else for a refusal. Returns since when the account is failing, or 0, and whether that has
+        been reported.
         """
         result = result if breaker.enabled else ""
-        arguments = int(is_denial), result, int(is_trial), breaker.open_for, breaker.longest
-        since = self._run(_FAIL, tenant, account, *arguments)
-        return int(since) if since else None
+        arguments = failures, result, int(is_trial), breaker.open_for, breaker.longest
+        since, is_reported = self._run(_FAIL, tenant, account, *arguments) or (0, 0)
+        return int(since), bool(is_reported)
 
     def success_command(self, tenant: str, account: StoredAccount) -> Command[Any]:
         """Returns the command that ends an account's failures."""
@@ -229,7 +231,7 @@ class AccountStore:
         return self._redis.run(script, self._keys(tenant), (*_arguments(account), *arguments))
 
     def _keys(self, tenant: str) -> tuple[str, str]:
-        return f"{self._prefix}:{TENANTS}{tenant}", f"{self._prefix}:{ACCOUNT_HEALTH}{tenant}"
+        return f"{self._prefix}:{TENANTS}{tenant}", health_key(self._prefix, tenant)
 
 
 def _arguments(account: StoredAccount) -> Sequence[Any]:

@@ -22,7 +22,6 @@ from notify.redis_client.commands import Command, Script
 from notify.redis_client.connection import Replication, SharedRedis
 
 ACCOUNT_FIELD: Final = "account:"
-ACCOUNT_HEALTH: Final = "account-health:"
 
 TENANT_INDEX_FUNCTIONS: Final = f"""
 -- Calls `act` with the index's field and value for each number of a tenant's accounts.
@@ -139,14 +138,19 @@ class TenantStore:
         return self._write(id, by, "")
 
     def _write(self, id: str, by: str, settings: str, *expected: str) -> bool:
-        own = (f"{self._prefix}:{family}{id}" for family in (TENANTS, ENDPOINTS, ACCOUNT_HEALTH))
-        keys = log_key(self._prefix), *own
+        endpoints, health = f"{self._prefix}:{ENDPOINTS}{id}", health_key(self._prefix, id)
+        keys = log_key(self._prefix), self._key(id), endpoints, health
         written = _WRITE.command(keys, (self._prefix, id, by, settings, *expected), bool)
         self._replication.confirm(self._prefix, written)
         return written.reply
 
     def _key(self, id: str) -> str:
         return f"{self._prefix}:{TENANTS}{id}"
+
+
+def health_key(prefix: str, id: str) -> str:
+    """Returns the key of the health of a tenant's accounts; see ``accounts``."""
+    return f"{prefix}:account-health:{id}"
 
 
 def _settings_of(tenant: Tenant) -> str:

@@ -19,6 +19,7 @@ from notify.config.purpose_checks import purpose_problems
 from notify.config.secrets import secret_files
 from notify.config.types import is_loopback
 from notify.doctor import (
+    accounts,
     api,
     archive,
     endpoints,
@@ -141,6 +142,10 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield endpoints.check(settings)
     except Unavailable as error:
         yield note("endpoints-key", f"not looked at: {error}")
+    try:
+        yield from accounts.check(settings)
+    except Unavailable as error:
+        yield note("accounts", f"not looked at: {error}")
     yield upgrade.check(settings)
     yield exporter.check(settings)
     yield from api.check(settings)

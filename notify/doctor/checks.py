@@ -454,6 +454,7 @@ ALL_CHECKS: Final = (
         "the runs of these tenants send no email, unless they name another sender",
     ),
     Check("endpoints-key", "encryption-key", "deliveries to these endpoints become dead letters"),
+    Check("accounts", "encryption-key", "the messages of these tenants wait, and then fail"),
     Check(
         "archive-same",
         "archives-differ",

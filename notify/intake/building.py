@@ -10,10 +10,11 @@ from notify.config import ChannelSettings, EmailSettings, Settings
 from notify.config.languages import requested_language
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
+from notify.core.accounts import ACCOUNT_CHANNELS
 from notify.core.clock import site_now
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
-from notify.core.labels import TENANT_LABEL, as_secret, without_template_category
+from notify.core.labels import TENANT_LABEL, InternalLabels, as_secret, without_template_category
 from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import MAX_MESSAGE_BYTES, Notification, check_size
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from notify.templates import Templates
     from notify.templates.template import Template
 
+_WITH_TENANT: Final = (INBOX_CHANNEL, *ACCOUNT_CHANNELS)
 _PASSED_ON: Final = tuple(each.name for each in fields(Notification) if each.name in FIELDS)
 _passed_on_values: Final = attrgetter(*_PASSED_ON)
 
@@ -65,7 +67,7 @@ def build(
     elif request.local_time is not None:
         raise InvalidNotification("zone", f"{PERSONS_ZONE} needs the channel person")
     elif request.tenant is not None:
-        if channel != INBOX_CHANNEL:
+        if channel not in _WITH_TENANT:
             raise InvalidNotification("tenant", f"is not used by channel {channel}")
         if isinstance(labels := values.get("labels", {}), Mapping):
             values["labels"] = {**labels, TENANT_LABEL: read_tenant_id(request.tenant)}
@@ -174,6 +176,8 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
         raise InvalidNotification("expires_at", "is in the past")
     if notification.callback is not None:
         check_callback(notification.callback, settings)
+    if notification.tenant is not None:
+        notification = _with_tenant_label(notification)
     notification = _within_size(notification, channel.send.max_bytes)
     if notification.attachments:
         check_attached(settings, notification.attachments)
@@ -206,8 +210,15 @@ def _within_size(notification: Notification, limit: int) -> Notification:
 
 
 def _may_have_tenant(message: Notification) -> bool:
-    is_item = message.channel == INBOX_CHANNEL
-    return is_item or message.kind in (Kind.MESSAGE, Kind.EVENT, Kind.DELIVERY)
+    of_tenants = (Kind.MESSAGE, Kind.EVENT, Kind.DELIVERY)
+    return message.channel in _WITH_TENANT or message.kind in of_tenants
+
+
+def _with_tenant_label(message: Notification) -> Notification:
+    """Labels a plain message that a program has built itself, so that its record has the tenant."""
+    if message.kind is not Kind.PLAIN or InternalLabels(message.labels).tenant == message.tenant:
+        return message
+    return message.evolve(labels={**message.labels, TENANT_LABEL: message.tenant})
 
 
 def configured_channel(name: str, settings: Settings) -> ChannelSettings:

@@ -61,7 +61,7 @@ class SendRequest:
     to: Mapping[str, Any] = field(default_factory=dict)
     """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
     tenant: str | None = None
-    """For the channels ``person`` and ``inbox``: the id of a stored tenant."""
+    """The id of a stored tenant. Push notifications and plain webhooks have none."""
     channels: Sequence[str] | None = None
     """For the channel ``person``: the only channels of its workflow that the run may use."""
     broadcast: Mapping[str, Any] = field(default_factory=dict)

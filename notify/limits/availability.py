@@ -34,6 +34,7 @@ class ProviderStatus:
     bypass: bool = False
     """Whether a first attempt may pass its breaker, if no other provider can take it."""
     quota_reached: bool = False
+    has_accounts: bool = False
 
     @property
     def takes_some(self) -> bool:
@@ -50,6 +51,7 @@ def status_of(provider: AnyProvider, state: ProviderState, *, urgent: bool) -> P
         availability=_availability(state, exhausted),
         bypass=urgent and state.refusing and state.mode == "enabled" and not exhausted,
         quota_reached=bool(provider.limits.quota) and state.quota_reached,
+        has_accounts=provider.has_accounts,
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from notify.config import AnyProvider
 from notify.config.providers import BuiltInProvider, CallbackProvider, EndpointProvider
-from notify.config.purposes import failover_groups
+from notify.config.purposes import failover_groups, without_accounts
 from notify.core.times import utc
 from notify.limits.availability import Availability, status_of
 from notify.limits.evidence import FailureKind
@@ -61,9 +61,17 @@ def conditions_of(
     judged = {each.name: _Judged(channel, each, states[each.name]) for each in providers}
     found = {name: each.condition for name, each in judged.items()}
     own = [e for e in providers if not isinstance(e, CallbackProvider | EndpointProvider)]
+    # Such a provider has no standby, and its streaks count failing accounts instead of messages.
+    with_accounts = [each.name for each in own if each.has_accounts]
+    for name in with_accounts:
+        found[name] = replace(found[name], strands_purpose=_is_stranded([judged[name]]))
+    own = without_accounts(own)
     if channel != "push" and _is_stranded([judged[each.name] for each in own]):
         return found | {e.name: replace(found[e.name], strands_channel=True) for e in own}
-    for names, country, is_purpose in _groups(channel, own):
+    groups = [*_groups(channel, own)]
+    if with_accounts and own:
+        groups.append(([each.name for each in own], "", True))
+    for names, country, is_purpose in groups:
         group = [judged[name] for name in names]
         # A purpose's queue does not pause, so nothing else reports that an operator has stopped it.
         if _is_stranded(group, country) or (is_purpose and all(each.is_off for each in group)):

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 
 from notify.config import AnyProvider, Settings
 from notify.config.providers import CallbackProvider, EndpointProvider
-from notify.config.purposes import Purpose, has_purpose
+from notify.config.purposes import Purpose, has_purpose, without_accounts
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.record import State
@@ -41,7 +41,8 @@ def provider_wait(story: Story, stores: Stores, priority: str | None = None) -> 
     if not free:
         return f"it waits for a provider ({text})"
     is_exclusive = channel == "push" or any(
-        each.matches or (each.is_dedicated and story.details.labels is None) for each in providers
+        each.matches or each.has_accounts or (each.is_dedicated and story.details.labels is None)
+        for each in providers
     )
     if is_exclusive or all(each.countries or each.senders for each in free):
         return f"it may wait for a provider ({text})"
@@ -83,6 +84,8 @@ def _possible_providers(story: Story, settings: Settings) -> list[AnyProvider]:
         return [each for each in configured if isinstance(each, own)]
     found = [e for e in configured if not isinstance(e, CallbackProvider | EndpointProvider)]
     details = story.details
+    with_accounts = [each for each in found if each.has_accounts]
+    found = without_accounts(found)
     if details.labels is None or not has_purpose(channel, story.kind):
         return found
     labels = details.labels
@@ -94,7 +97,9 @@ def _possible_providers(story: Story, settings: Settings) -> list[AnyProvider]:
     if is_inferred and all(_excludes_country(e, details.recipient) for e in purpose.choose(found)):
         purpose = purpose._replace(category="")
     choose = purpose.choose
-    return [e for e in found if e in choose([each for each in found if each.matches == e.matches])]
+    shared = [e for e in found if e in choose([o for o in found if o.matches == e.matches])]
+    admitting = filter(purpose.is_admitted_by, with_accounts)
+    return [*shared, *admitting] if InternalLabels(labels).tenant else shared
 
 
 def _excludes_country(provider: AnyProvider, masked: str | None) -> bool:

@@ -7,7 +7,8 @@ template refuses.
 ``http_provider`` sends the request that a profile describes, with ``http`` and ``signatures``. An
 SMS provider is only such a profile, in ``profiles/sms/``. The other channels have profiles too, and
 code of their own in ``email``, ``push`` and ``webhooks``. ``receipts`` reads what a vendor reports
-later. ``redaction`` removes personal data and secrets from what the other side said.
+later. ``accounts`` sends through tenants' own accounts.
+``redaction`` removes personal data and secrets from what the other side said.
 
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
 the endpoints, files or commands that supply tokens. It also uses certifi, cryptography, idna,
@@ -25,13 +26,12 @@ from notify.config.providers import (
     SmtpProvider,
     load_class,
 )
-from notify.config.receipts import ReceiptAddress
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted
 from notify.errors import ConfigError, InvalidInput
 from notify.recipients.addressees import for_recipient_only
 
-__all__ = ["Provider", "ReportingProvider", "build_provider", "for_own_class"]
+__all__ = ["Provider", "build_provider", "for_own_class"]
 
 
 class Provider(Protocol):
@@ -49,17 +49,10 @@ class Provider(Protocol):
 
         Raises ``TemporaryFailure`` if the message was surely not taken,
         ``PermanentFailure`` if it was refused permanently, and ``UnknownOutcome`` if it may
-        or may not have arrived.
+        or may not have arrived. If its settings have a ``receipt_spec``, it also takes
+        ``receipts_to``, a ``ReceiptAddress``.
         """
         ...
-
-
-class ReportingProvider(Protocol):
-    """A provider whose settings have a ``receipt_spec``: it can be told where receipts go."""
-
-    def send(
-        self, notification: Notification, *, deadline: float, receipts_to: ReceiptAddress
-    ) -> Accepted: ...
 
 
 def build_provider(
@@ -76,6 +69,10 @@ def build_provider(
         from notify.providers.email.smtp import MailProvider
 
         return MailProvider(settings, attachments)
+    if isinstance(settings, ProfileProvider) and settings.has_accounts:
+        from notify.providers.accounts import AccountProvider
+
+        return AccountProvider(settings, attachments)
     if isinstance(settings, ProfileProvider):
         from notify.providers.http_provider import HttpProvider
 

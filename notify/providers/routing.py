@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from notify.config.destinations import without_standby_sandboxes
 from notify.config.providers import AnyProvider, CallbackProvider, EndpointProvider
-from notify.config.purposes import Purpose, describe_lists, has_purpose
+from notify.config.purposes import Purpose, describe_lists, has_purpose, without_accounts
 from notify.core.accounts import StoredAccount
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.devices import Device
@@ -44,7 +44,7 @@ def counting_accounts(
 
     One whose provider is gone counts for every message, because its lists are not known.
     """
-    found = [each for each in tenant.accounts.values() if each.channel == notification.channel]
+    found = [e for _, e in sorted(tenant.accounts.items()) if e.channel == notification.channel]
     lists = [each for each in providers if each.has_accounts and each.is_dedicated] if found else ()
     if not lists:
         return found
@@ -61,7 +61,16 @@ def candidates(
     The ``pinned`` provider is never left out because of the purpose. A category that was only
     inferred from the template does not count if none of its providers could ever send the
     notification. That depends on settings alone, so an outage never changes the result.
+
+    For a tenant's message, the result also has the providers at which an account would count. A
+    worker knows the tenant's accounts, and passes either their bound settings, or the others.
     """
+    if any(each.has_accounts for each in providers):
+        shared = candidates(without_accounts(providers), notification, pinned)
+        names, purpose = {e.name for e in shared}, Purpose.of(notification.id, notification.labels)
+        if notification.tenant:
+            names |= {e.name for e in providers if e.has_accounts and purpose.is_admitted_by(e)}
+        return [each for each in providers if each.name in names]
     found = for_recipient(providers, notification)
     is_heartbeat = notification.recipient in NULL_RECIPIENTS.values()
     if is_heartbeat or not has_purpose(notification.channel, notification.kind):

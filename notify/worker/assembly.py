@@ -12,6 +12,7 @@ from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.runs import PERSON
+from notify.delivery.accounts import TenantAccounts
 from notify.delivery.claiming import BasePipeline
 from notify.delivery.dispatch import QueuePipelines
 from notify.delivery.endpoints import DeliveryPipeline
@@ -55,6 +56,7 @@ class PipelineFactory:
         self._pipelines: list[BasePipeline] = []
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
+        self._accounts: dict[str, TenantAccounts] = {}
         self._router: Router | None = None
         self._content: ContentKeeper | None = None
         self._closed = threading.Event()
@@ -107,6 +109,8 @@ class PipelineFactory:
             )
             self._reports.add(self._health[name])
             self._providers[name] = self._build_providers(name)
+            if any(each.has_accounts for each in channel.providers):
+                self._accounts[name] = TenantAccounts(self._stores, self._health[name])
         providers = Providers(
             channel,
             self._providers[name],
@@ -117,6 +121,7 @@ class PipelineFactory:
             pause=self._pause,
             suppression_key=self._suppression_list.key,
             receipts=settings.receipts if settings.receipts.secret_file else None,
+            accounts=self._accounts.get(name),
         )
         pipeline = self._build(self._pipeline_type(name), name, providers)
         self._pipelines.append(pipeline)

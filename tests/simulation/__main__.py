@@ -23,7 +23,7 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.simulation")
     parser.add_argument("seeds", nargs="+", type=seed_range, help="seeds, or ranges such as 0-999")
     kinds = parser.add_mutually_exclusive_group()
-    for kind in ("schedules", "sequences", "codes"):
+    for kind in ("schedules", "sequences", "codes", "accounts"):
         text = f"run the histories with {kind}"
         kinds.add_argument(f"--{kind}", dest="kind", action="store_const", const=kind, help=text)
     parser.add_argument("--history", action="store_true", help="print the history of every seed")

@@ -312,7 +312,22 @@ CODE_MUTANTS = {
         "notify.intake.codes", 'return notification.evolve(priority="urgent")', "pass"
     ),
 }
+ACCOUNT_MUTANTS = {
+    "a-changed-account-is-not-noticed": Mutant(
+        "notify.delivery.verdict", "verdict is PROCEED and facts.is_misrouted", "False"
+    ),
+    "a-deleted-account-falls-back": Mutant(
+        "notify.delivery.own_accounts", "if queued_at <= each.deleted_at:", "if False:"
+    ),
+    "a-corrected-account-stays-failing": Mutant(
+        "notify.directory.accounts", "if old.changed_at ~= new.changed_at then", "if false then"
+    ),
+    "tenants-share-a-breaker": Mutant(
+        "notify.directory.tenants", "account-health:{id}", "account-health:"
+    ),
+}
 MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS | SEQUENCE_MUTANTS | CODE_MUTANTS
+MUTANTS |= ACCOUNT_MUTANTS
 AIMS = {
     **dict.fromkeys(RESTART_MUTANTS, "lost sends"),
     **dict.fromkeys(CONSENT_MUTANTS, "consent"),

@@ -8,6 +8,7 @@ import traceback
 from collections import Counter
 from contextlib import closing
 
+from tests.simulation.accounts import AccountHistory, AccountSite
 from tests.simulation.beats import BeatSite
 from tests.simulation.codes import CodeHistory, CodeSite
 from tests.simulation.excuses import Excuses
@@ -36,6 +37,7 @@ def run_seeds(seeds, directory, redis_port, *, kind, until_failure, shows_all):
         "schedules": (BeatSite, _play_schedule),
         "sequences": (SequenceSite, _play_sequences),
         "codes": (CodeSite, _play_codes),
+        "accounts": (AccountSite, _play_accounts),
     }[kind]
     with site_class(directory, redis_port) as site:
         gc.freeze()
@@ -92,6 +94,12 @@ def _play_sequences(world, seed):
     with closing(SequenceHistory(world, seed)) as history:
         history.play()
         return history.found, {"ends": history.ends()}
+
+
+def _play_accounts(world, seed):
+    with closing(AccountHistory(world, seed)) as history:
+        history.play()
+        return world.model.problems, {"ends": history.ends}
 
 
 def _play_codes(world, seed):

@@ -10,6 +10,7 @@ import pytest
 
 from notify.core.kinds import Kind
 from tests.simulation.mutants import (
+    ACCOUNT_MUTANTS,
     AIMS,
     CODE_MUTANTS,
     MUTANTS,
@@ -147,6 +148,20 @@ def test_the_shipped_codes_arrive_without_any_setting():
     assert counted("ends", simulate("0-7", "--codes")) == {"arrived", *cases}
 
 
+def test_a_message_leaves_only_through_its_tenants_account_whatever_happens_to_the_others():
+    output = simulate("0-7", "--accounts")
+    assert counted("faults", output) >= {"wrong token", "broken account", "loss of Redis"}
+    assert counted("ends", output) >= {
+        "by an account",
+        "by the platform",
+        "beside a broken account",
+        "beside another tenant's STOP",
+        "stopped",
+        "account deleted",
+        "erased",
+    }
+
+
 def test_a_seed_repeats_its_history_whatever_ran_before():
     def histories(seeds):
         output = simulate(*seeds, "--history")
@@ -194,6 +209,23 @@ def test_more_codes():
 
 @pytest.mark.drill
 @pytest.mark.simulation
+def test_more_accounts():
+    output = simulate("8-67", "--accounts")
+    ends = counts("ends", output)
+    assert "0 of 60 seeds failed" in output
+    assert ends["in doubt"] < 0.05 * ends["by an account"]
+
+
+@pytest.mark.drill
+@pytest.mark.simulation
+@pytest.mark.parametrize("name", ACCOUNT_MUTANTS)
+def test_the_accounts_find_a_deliberate_bug(name):
+    output = simulate("0-59", "--accounts", "--mutant", name, code=1)
+    assert re.search(r"^seed \d+: m\d+: (left through|has waited)", output, re.MULTILINE)
+
+
+@pytest.mark.drill
+@pytest.mark.simulation
 @pytest.mark.parametrize("name", CODE_MUTANTS)
 def test_the_codes_find_a_deliberate_bug(name):
     assert "got its code 0 times" in simulate("0-7", "--codes", "--mutant", name, code=1)
@@ -211,7 +243,8 @@ def test_the_sequences_find_a_deliberate_bug(name):
 @pytest.mark.drill
 @pytest.mark.simulation
 @pytest.mark.parametrize(
-    "name", [each for each in MUTANTS if each not in SEQUENCE_MUTANTS | CODE_MUTANTS]
+    "name",
+    [each for each in MUTANTS if each not in SEQUENCE_MUTANTS | CODE_MUTANTS | ACCOUNT_MUTANTS],
 )
 def test_the_same_seeds_find_a_deliberate_bug(name):
     seeds = ("0-399", "--schedules") if name in SCHEDULE_MUTANTS else ("0-999",)

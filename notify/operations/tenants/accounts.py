@@ -5,15 +5,20 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Final, Literal
 
+from pydantic import SecretStr
+
 from notify.config.accounts import account_provider, bind, check_account, misfit, numbers_in
-from notify.config.providers import ProfileProvider
+from notify.config.providers import AnyProvider, ProfileProvider
+from notify.config.purposes import without_accounts
 from notify.config.receipts import ReceiptScope
 from notify.core.accounts import HEALTHY, AccountHealth, AccountValues, StoredAccount
 from notify.core.clock import site_now
+from notify.core.notification import Notification
 from notify.core.tenant import Tenant, read_tenant_id, unknown_tenant_text
 from notify.core.times import instant, micros
-from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable, NotFound
+from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable, NotFound, UsageError
 from notify.operations.editor import DirectoryEditor
+from notify.providers.routing import own_accounts
 from notify.stores import Stores
 
 _PAGE: Final = 250
@@ -123,6 +128,31 @@ class Accounts(DirectoryEditor):
         self._require_restored()
         return False
 
+    def bound(self, tenant: str | int, provider: str) -> ProfileProvider:
+        """Returns the settings with which an account sends, which have its secrets.
+
+        Raises ``NotFound``, and ``UsageError`` if the account has a ``problem``.
+        """
+        if problem := self.get(tenant, provider).problem:
+            raise UsageError(f"the account cannot be used: {problem}")
+        stored = self._tenant(read_tenant_id(tenant)).accounts[provider]
+        found = account_provider(self._settings, provider)
+        assert found is not None
+        return bind(found[1], self._settings.encryption.open_account(stored.sealed))
+
+    def providers_for(self, message: Notification) -> Sequence[AnyProvider]:
+        """Returns the providers among which a worker would choose, for a preview.
+
+        Those of accounts have stars for their secrets. Raises what ``bound`` raises.
+        """
+        providers = self._settings.channel(message.channel).providers
+        if message.tenant is None or not any(each.has_accounts for each in providers):
+            return without_accounts(providers)
+        own = own_accounts(self._tenant(message.tenant), providers, message)
+        bound = {each.provider: self.bound(message.tenant, each.provider) for each in own}
+        found = [bound[each.name] for each in providers if each.name in bound]
+        return [*map(_without_secrets, found)] or without_accounts(providers)
+
     def encrypt_again(self) -> int:
         """Encrypts every account with the current key, and returns their number."""
         self._require_restored()
@@ -152,11 +182,8 @@ class Accounts(DirectoryEditor):
         try:
             RequestComposer(bind(provider, own))
         except ConfigError as error:
-            problem = error.problems[0].removeprefix(f"provider {provider.name}: ")
-            key, _, rest = problem.partition(" ")
-            if key.startswith("values."):
-                raise InvalidNotification(key, rest) from None
-            raise InvalidNotification("secrets" if own.secrets else "values", problem) from None
+            field = "secrets" if own.secrets else "values"
+            raise InvalidNotification(field, error.problems[0]) from None
         numbers = numbers_in(provider, own.values)
         for other in self._settings.channel(channel).providers:
             taken = numbers_in(other, getattr(other, "values", {})).values()
@@ -217,6 +244,10 @@ class Accounts(DirectoryEditor):
         providers = (e for own in self._settings.channels.values() for e in own.providers)
         known = ", ".join(each.name for each in providers if each.has_accounts) or "none"
         return f"there is no such provider with tenant_values or tenant_secrets; known: {known}"
+
+
+def _without_secrets(bound: ProfileProvider) -> ProfileProvider:
+    return bound.model_copy(update={"secrets": dict.fromkeys(bound.secrets, SecretStr("***"))})
 
 
 def all_accounts(stores: Stores) -> Iterator[tuple[str, StoredAccount]]:

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import starmap
-from typing import Any, Final
+from typing import Any
 
 from notify.config import AttachmentSettings
-from notify.config.email_placeholders import differs_from_name
+from notify.config.email_placeholders import ADDRESS_VALUES, differs_from_name
 from notify.config.profiles import Profile
 from notify.config.providers import ProfileProvider
 from notify.config.receipts import ReceiptAddress
@@ -25,8 +25,6 @@ from notify.errors import ConfigError
 from notify.providers.email.conversion import list_headers
 from notify.providers.email.header_values import encode_mailbox
 from notify.providers.email.message import Email, MailComposer
-
-_ADDRESS_VALUES: Final = ("sender", "reply_to", "unsubscribe_mailto")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -46,9 +44,9 @@ class EmailRequests:
 
     def __init__(self, settings: ProfileProvider, attachments: AttachmentSettings) -> None:
         given: dict[str, Any] = {
-            key: settings.given.get(f"value.{key}") for key in (*_ADDRESS_VALUES, "sender_name")
+            key: settings.given.get(f"value.{key}") for key in (*ADDRESS_VALUES, "sender_name")
         }
-        for key in _ADDRESS_VALUES:
+        for key in ADDRESS_VALUES:
             if given[key] is not None and address_problem(given[key]):
                 problem = f"values.{key} must be one email address, without a name"
                 raise ConfigError([f"provider {settings.name}: {problem}"])

@@ -210,7 +210,9 @@ class NewNotification(_Request):
     )
     tenant: TenantId | None = Field(default=None, examples=["acme"])
     """For the channel `person`: a stored tenant, which gives the run its branding, its sender and
-    its default preferences. For `inbox`: the stored tenant whose inbox shows the item."""
+    its default preferences. For `inbox`: the stored tenant whose inbox shows the item. For `sms`,
+    `whatsapp` and `email`: the stored tenant whose account sends it, if it has one, and in whose
+    usage it counts. It gives such a message no sender, branding or preferences."""
     channels: RunChannels | None = Field(default=None, examples=[["email", "inbox"]])
     """For the channel `person`: the run uses only those of its workflow's channels that are listed
     here. That includes `always`."""

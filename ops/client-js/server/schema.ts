@@ -2730,7 +2730,9 @@ export interface components {
             /**
              * Tenant
              * @description For the channel `person`: a stored tenant, which gives the run its branding, its sender and
-             *     its default preferences. For `inbox`: the stored tenant whose inbox shows the item.
+             *     its default preferences. For `inbox`: the stored tenant whose inbox shows the item. For `sms`,
+             *     `whatsapp` and `email`: the stored tenant whose account sends it, if it has one, and in whose
+             *     usage it counts. It gives such a message no sender, branding or preferences.
              * @example acme
              */
             tenant?: string | null;
@@ -3010,7 +3012,9 @@ export interface components {
             /**
              * Tenant
              * @description For the channel `person`: a stored tenant, which gives the run its branding, its sender and
-             *     its default preferences. For `inbox`: the stored tenant whose inbox shows the item.
+             *     its default preferences. For `inbox`: the stored tenant whose inbox shows the item. For `sms`,
+             *     `whatsapp` and `email`: the stored tenant whose account sends it, if it has one, and in whose
+             *     usage it counts. It gives such a message no sender, branding or preferences.
              * @example acme
              */
             tenant?: string | null;

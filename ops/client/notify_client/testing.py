@@ -436,7 +436,7 @@ class _FakeServer(Transport):
         channel, given = new["channel"], new["recipient"]
         if channel in PERSON_CHANNELS:
             person_id(given.strip() if isinstance(given, str) else given, "recipient")
-        else:
+        elif channel not in ("sms", "whatsapp", "email"):
             require(new.get("tenant") is None, "tenant", f"is not used by channel {channel}")
         return self._store(new)
 

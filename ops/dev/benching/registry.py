@@ -6,6 +6,7 @@ from typing import Final
 
 from benching.against import Own
 from benching.scenarios import (
+    accounts,
     api,
     archiving,
     broadcast,
@@ -60,6 +61,7 @@ SCENARIOS: Final = (
     Scenario("shipped", "As shipped", shipped.run, own=shipped.own),
     Scenario("content", "Kept content", content.run, by_default=False),
     Scenario("second-tries", "Second tries", second_tries.run, by_default=False),
+    Scenario("accounts", "Tenants' accounts", accounts.run, by_default=False),
     Scenario("deliver", "Delivering and recording", delivering.run, paired=delivering.compare),
     Scenario("api", "The HTTP API", api.run, paired=api.compare),
     Scenario("receipts", "Receipts in the API", receipts.run),

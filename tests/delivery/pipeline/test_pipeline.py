@@ -151,7 +151,7 @@ class Dependencies:
             health=health,
             reserve=self.reserve,
             reserve_another=self.reserve_another,
-            problem=lambda notification: None,
+            problem=lambda notification, accounts: None,
             throttled=lambda notification: 0.0,
             settle_commands=lambda notification, attempted: (),
             finish=self.finish,

@@ -2,12 +2,13 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import requests
 from notify_client import InvalidRequest
 
-from notify import InvalidNotification, Schedules, Tenant, Tenants
+from notify import Client, InvalidNotification, Notification, Schedules, Tenant, Tenants
 from notify.broker.topology import direct_to_queue
 from notify.core.message import Envelope, encode
 from notify.core.person import person_key
@@ -85,12 +86,41 @@ def test_a_queued_email_is_sent_once_with_the_tenants_new_sender(site, tenant, f
     assert [each["From"] for each in emails(site, who)] == ["new@example.com"]
 
 
+def test_a_plain_message_counts_for_its_tenant_through_every_way_in(site, tenant, tmp_path):
+    site.light.tenants.put(tenant, sender="Acme <acme@example.com>")
+    who, rows = site.someone(), tmp_path / "rows.csv"
+    rows.write_text(f"channel,recipient,body,tenant\nsms,{who.sms},file,{tenant}\n")
+    site.light.send("email", who.email, subject="Hi", body="HTTP", tenant=tenant)
+    with Client(site.settings) as client:
+        client.send(Notification(channel="sms", recipient=who.sms, body="Python", tenant=tenant))
+    cli(site, "send", "sms", who.sms, "--body", "command", "--tenant", tenant)
+    cli(site, "send", "--file", str(rows), "--yes")
+    beat, soon = site.deployment.start("beat"), datetime.now(UTC) + timedelta(seconds=1)
+    site.light.send("sms", who.sms, body="schedule", tenant=tenant, send_at=soon)
+
+    def used():
+        rows = cli(site, "usage", "--per", "tenant", "--csv")
+        return f"{tenant},sms,4," in rows and f"{tenant},email,1," in rows
+
+    def found():
+        listed = site.apps["shop"].call("GET", "notifications", params={"tenant": tenant})
+        return [each["channel"] for each in listed.json()["notifications"]]
+
+    eventually(lambda: len(site.accepted(who.sms)) == 4, "four SMS")
+    beat.stop()
+    eventually(used, "the usage")
+    assert sorted(found()) == ["email", "sms"]
+    assert "acme@" not in emails(site, who)[0]["From"]
+
+
 def test_an_unknown_tenant_is_a_visible_failure(site, tenant):
     who, workflow = site.someone(), site.workflow(SMS_ONLY)
     with pytest.raises(InvalidRequest, match="there is no tenant"):
         site.light.send_to(who.id, workflow, {"code": "7"}, tenant=tenant)
-    with pytest.raises(InvalidRequest, match="tenant: is not used by channel sms"):
+    with pytest.raises(InvalidRequest, match="there is no tenant"):
         site.light.send("sms", who.sms, body="x", tenant=tenant)
+    with pytest.raises(InvalidRequest, match="tenant: is not used by channel webhook"):
+        site.light.send("webhook", "https://example.com/hook", body="x", tenant=tenant)
     site.send(who, workflow, tenant=tenant)
     assert site.until_archived(who.run, "failed").reason == "invalid"
     assert site.accepted(who.sms) == []

@@ -120,6 +120,14 @@ secrets = { service_account_file = "fcm.json" }
 SIGNED = """
 secrets.secret_file = "hook-key"
 """
+WITH_ACCOUNTS = """
+[[providers]]
+name = "clinics"
+type = "profile"
+profile = "whatsapp-cloud"
+tenant_values = ["phone_number_id", "language"]
+tenant_secrets = ["token"]
+"""
 MAILS = """
 username = "notify"
 password_file = "mail-password"
@@ -159,6 +167,7 @@ ENCRYPTION = {"encryption-key", "former-key"}
             {*WORKER, *LINKS, "hook-key", "shop-key", "twilio-token", "mail-password", "mail-key"}
             | {"fcm.json", *ENCRYPTION},
         ),
+        ("whatsapp-normal.2", WORKER | ENCRYPTION),
         ("push-urgent", {*WORKER, "fcm.json"}),
         ("person-normal", WORKER | LINKS),
         ("api", {*WORKER, *LINKS, *ENCRYPTION, "archive-password", "twilio-token", "chat-url"}),
@@ -173,6 +182,7 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
         "channels/webhook.toml": WEBHOOK.replace("plain", "standard-webhooks") + SIGNED,
         "channels/email.toml": EMAIL + MAILS,
         "channels/sms.toml": TWILIO,
+        "channels/whatsapp.toml": WITH_ACCOUNTS,
         "channels/push.toml": PUSH,
         "callbacks.toml": '[shop]\nurl = "https://shop.example/"\nsecret_file = "shop-key"',
     }

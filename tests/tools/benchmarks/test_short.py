@@ -18,7 +18,7 @@ GROUPS = {
     "shipped": ("shipped", "small", "steady", "content", "second-tries"),
     "publishing": ("publish", "api", "email", "outbox"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
-    "broadcasting": ("broadcast", "status", "events"),
+    "broadcasting": ("broadcast", "status", "events", "accounts"),
     "storing": ("schedules", "console", "inbox", "people", "sequences"),
     "mailing": ("signed", "render", "recover", "recurring"),
     "settling": ("receipts", "archive", "scale", "smtp"),

@@ -1,6 +1,6 @@
 """One worker against the baselines, with a slow gateway and with a replica; and the archiver."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
@@ -11,7 +11,7 @@ from benching.children import Child, ending
 from benching.comparing import each_once
 from benching.deliveries import Place, deliver, fill, refill
 from benching.gateway import FAST, SLOW
-from benching.ours import READY
+from benching.ours import READY, Ours
 from benching.peers.starting import Peers
 from benching.recording import record_backlog
 from benching.rounds import Contestant, alternate, shown
@@ -123,15 +123,20 @@ def _share_one_queue(stage: Stage, checkouts: Sequence[Checkout]) -> list[Run]:
     concurrency, count = stage.sizes.concurrencies[0], stage.sizes.shared
     with stage.ours(concurrency=1).client() as client:
         fill(client, count, probes=0)
+    sites = [stage.ours(concurrency=concurrency, checkout=each) for each in checkouts]
+    return deliver_in_turns(stage, {f"deliver-{n}": each for n, each in enumerate(sites)}, count)
+
+
+def deliver_in_turns(stage: Stage, sites: Mapping[str, Ours], count: int) -> list[Run]:
+    """Lets a worker of each site, by its prefix in Redis, take turns on the filled queue."""
     watch, workers = stage.gateway.begin(), list[Child]()
 
     def sent() -> list[int]:
         return [worker.text().count(_SENT) for worker in workers]
 
     with ExitStack() as stack:
-        for place, checkout in enumerate(checkouts):
-            site = stage.ours(concurrency=concurrency, checkout=checkout)
-            workers += stack.enter_context(ending([site.worker(prefix=f"deliver-{place}")]))
+        for prefix, site in sites.items():
+            workers += stack.enter_context(ending([site.worker(prefix=prefix)]))
             workers[-1].until_said(READY)
             stack.enter_context(paused(workers[-1]))
         # The first messages open connections, and load code.

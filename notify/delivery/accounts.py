@@ -1,0 +1,155 @@
+"""Tenants' accounts in a worker: reads them, takes their trials, and counts their results.
+
+An account's breaker is in Redis, and is read with the account. So a worker knows nothing about
+the accounts that it does not use, and keeps only so many of the others.
+"""
+
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final
+
+from notify.config import AnyProvider, ProfileProvider
+from notify.core.accounts import FAILURES_IN_A_ROW, StoredAccount
+from notify.core.callbacks import account_failing_callback
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.outcomes import DeliveryFailure, FaultScope, PermanentFailure, Reason
+from notify.core.times import instant
+from notify.delivery.health import ProviderHealth, breaker_result
+from notify.delivery.own_accounts import OwnAccounts, choose_accounts
+from notify.delivery.reservation import Reservation
+from notify.errors import LedgerUnavailable
+from notify.limits import ProviderAccount
+from notify.limits.evidence import FailureKind, evidence_of
+from notify.redis_client.connection import Command
+from notify.stores import Stores
+from notify.telemetry.logs import event
+
+if TYPE_CHECKING:
+    from notify.providers.accounts import OpenAccount
+
+log = logging.getLogger(__name__)
+
+MOST_OPEN: Final = 4096
+"""So many decrypted accounts are kept for each channel."""
+_HARMLESS: Final = (FailureKind.RECIPIENT, FailureKind.LIMITED, FailureKind.DEFERRED)
+
+
+class TenantAccounts:
+    """The accounts on one channel, for all its queues. Thread-safe."""
+
+    def __init__(self, stores: Stores, health: ProviderHealth) -> None:
+        self._stores = stores
+        self._health = health
+        self._providers: dict[str, ProfileProvider] = {}
+        self._open = lru_cache(MOST_OPEN)(self._decrypt)
+
+    def adopt(self, providers: Sequence[AnyProvider]) -> None:
+        """Applies the channel's settings, at start-up and after a reload."""
+        own = (each for each in providers if isinstance(each, ProfileProvider))
+        self._providers = {each.name: each for each in own if each.has_accounts}
+        self._open.cache_clear()
+
+    def read(self, id: str, envelope: Envelope) -> OwnAccounts | PermanentFailure | None:
+        """Returns the accounts that this tenant's message must use, or None if it has none.
+
+        Raises ``LedgerUnavailable``.
+        """
+        stores, providers = self._stores, self._providers
+        tenant, health = stores.tenants.get_command(id), stores.accounts.health_command(id)
+        stores.redis.execute(tenant, health)
+        chosen = choose_accounts(envelope, tenant.reply, [*providers.values()])
+        if isinstance(chosen, PermanentFailure):
+            return chosen
+        if not chosen:
+            return None
+        opened = {each.provider: self._open(id, each) for each in chosen}
+        settings = [opened[name].settings for name in providers if name in opened]
+        return OwnAccounts(
+            stored=chosen, by_provider=opened, settings=settings, health=health.reply
+        )
+
+    def _decrypt(self, tenant: str, stored: StoredAccount) -> "OpenAccount":
+        # The import is late, because it brings in libcurl.
+        from notify.providers.accounts import open_account
+
+        provider = self._providers[stored.provider]
+        return open_account(tenant, stored, provider, self._stores.settings.encryption)
+
+    def counted_as(self, account: "OpenAccount") -> ProviderAccount:
+        """Returns whose limits apply: the account's if it has secrets, and else the provider's."""
+        own = f"/{account.tenant}" if account.stored.has_secrets else ""
+        return ProviderAccount(channel=self._health.channel, provider=account.stored.provider + own)
+
+    def take_trial(self, account: "OpenAccount", lease: float) -> bool:
+        """Returns whether the caller may try an account whose breaker is half open.
+
+        Raises ``LedgerUnavailable``.
+        """
+        return self._stores.accounts.take_trial(account.tenant, account.stored, lease)
+
+    def return_trial(self, account: "OpenAccount") -> None:
+        with suppress(LedgerUnavailable):
+            self._stores.accounts.return_trial(account.tenant, account.stored)
+
+    def note_slow_down(self, account: "OpenAccount") -> None:
+        """Makes the account's sends ask for slots for a while. Raises ``LedgerUnavailable``."""
+        self._stores.accounts.note_slow_down(account.tenant, account.stored)
+
+    def success_commands(self, own: OwnAccounts, name: str) -> Sequence[Command[Any]]:
+        """Returns the commands that end an account's failures, if it has any."""
+        account = own.by_provider[name]
+        if not (account.has_failed or name in own.health):
+            return ()
+        account.has_failed = False
+        return [self._stores.accounts.success_command(account.tenant, account.stored)]
+
+    def record_failure(
+        self,
+        reservation: Reservation,
+        failure: DeliveryFailure,
+        envelope: Envelope,
+        *,
+        retry_in: float,
+        report: Callable[[Notification], bool],
+    ) -> None:
+        """Counts a failed attempt, and tells the application once if its account is failing.
+
+        ``report`` publishes that event, and returns whether it could. Never raises.
+        """
+        account, message, store = reservation.account, envelope.notification, self._stores.accounts
+        assert account is not None
+        evidence, is_denial = evidence_of(failure), failure.reason is Reason.PROVIDER_DENIED
+        counts = not (evidence in _HARMLESS or failure.is_blocked)
+        if not (counts or reservation.account_trial):
+            return
+        # As for a provider, a message that is refused again says nothing about the others.
+        result: str = breaker_result(failure, reservation.first_attempt)
+        is_evidence = result == "failed" or reservation.first_attempt or reservation.account_trial
+        account.has_failed = True
+        with suppress(LedgerUnavailable):
+            since, is_reported = store.note_failure(
+                account.tenant,
+                account.stored,
+                account.settings.breaker,
+                failures=counts * (FAILURES_IN_A_ROW if is_denial else 1),
+                result=result if counts and is_evidence and result != "ok" else "",
+                is_trial=reservation.account_trial,
+            )
+            if not (since and counts):
+                return
+            # The provider's streak needs three different names.
+            name = f"tenant {account.tenant}"
+            is_shared = not (account.stored.has_secrets or account.problem)
+            if is_shared and is_denial and failure.fault is FaultScope.OUTAGE:
+                name = f"{message.id} {envelope.attempt}"
+            self._health.record_failing_account(reservation, failure, name, retry_in=retry_in)
+            if message.callback and not is_reported:
+                at, provider = instant(since), reservation.name
+                if report(account_failing_callback(message, provider, failure.reason, at)):
+                    store.mark_reported(account.tenant, account.stored, since)
+                    log.warning(
+                        "account failing", extra=event(provider=provider, tenant=account.tenant)
+                    )

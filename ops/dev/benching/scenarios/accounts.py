@@ -1,0 +1,73 @@
+"""What an SMS through its tenant's own account costs, beside one through a shared provider."""
+
+import secrets
+from collections import defaultdict
+from typing import Final
+
+from benching.ours import Ours
+from benching.rounds import shown
+from benching.saying import say
+from benching.scenarios.delivering import deliver_in_turns
+from benching.stage import Stage
+from benching.values import Aim, Findings, Run
+from benching.work import ids, publish_all, text
+from notify import load_settings
+from notify.operations.tenants.accounts import Accounts
+from notify.operations.tenants.tenants import Tenants
+
+_TENANTS: Final = (3000, 30)
+# It comes second in both files, so that each worker has two providers to choose from.
+_PROVIDER: Final = """
+[[providers]]
+name = "clinics"
+type = "profile"
+profile = "generic-http"
+values = { url = "${NOTIFY_SANDBOX_HTTP}/sms" }
+limits = { rate = "100000/s", concurrency = 1000 }
+"""
+_LISTS: Final = 'tenant_values = ["sender"]\ntenant_secrets = ["token"]\n'
+
+
+def run(stage: Stage) -> Findings:
+    runs: dict[str, tuple[Run, ...]] = defaultdict(tuple)
+    for number in range(1, stage.sizes.rounds + 1):
+        for tenants in _TENANTS:
+            stage.reset()
+            for name, result in zip(_names(tenants), _measure(stage, tenants), strict=True):
+                runs[name] += (result,)
+                say(f"  {number}  {name:<34} {shown(result)}")
+    aims = [
+        Aim(of=f"{own}: CPU", to=f"{shared}: CPU", most=1.25)
+        for shared, own in map(_names, _TENANTS)
+    ]
+    aims.append(Aim(of=f"{_names(_TENANTS[0])[1]}: Peak memory", most=120))
+    return Findings(runs=runs, aims=tuple(aims))
+
+
+def _names(tenants: int) -> tuple[str, str]:
+    return f"Shared provider, {tenants:,} tenants", f"{tenants:,} accounts"
+
+
+def _measure(stage: Stage, tenants: int) -> list[Run]:
+    """Two workers take turns on one queue. Only the second one's tenants have accounts."""
+    count = stage.sizes.shared
+    sites = {name: _site(stage, name, tenants) for name in ("shared", "accounts")}
+    with sites["shared"].client() as client:
+        messages = (text(id).evolve(tenant=f"c{n % tenants}") for n, id in enumerate(ids(count)))
+        publish_all(client, messages)
+    return deliver_in_turns(stage, sites, count)
+
+
+def _site(stage: Stage, name: str, tenants: int) -> Ours:
+    site, has_accounts = stage.ours(concurrency=stage.sizes.concurrencies[0]), name == "accounts"
+    site.environ |= {"NOTIFY_REDIS_PREFIX": name, "NOTIFY_ENCRYPTION_KEY": secrets.token_hex(32)}
+    with site.config.joinpath("channels/sms.toml").open("a", encoding="utf-8") as file:
+        file.write(_PROVIDER + _LISTS * has_accounts)
+    settings = load_settings(environ=site.environ)
+    with Tenants(settings) as stored, Accounts(settings) as accounts:
+        for number in range(tenants):
+            stored.put(f"c{number}", name=f"Clinic {number}")
+            if has_accounts:
+                values, token = {"sender": f"+49305550{number:04}"}, secrets.token_hex(16)
+                accounts.set(f"c{number}", "clinics", values=values, secrets={"token": token})
+    return site

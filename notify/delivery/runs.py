@@ -151,7 +151,7 @@ class RunPipeline(EvaluatingPipeline):
             tenant=reads.tenant_read,
             history=reads.history_read,
             subscriptions=subscriptions_read(run, person_key(run.recipient), self.stores),
-            others=[*filter(None, (reads.state_read, reads.wording_read))],
+            others=[each for each in (reads.state_read, reads.wording_read) if each],
         )
 
     def _may_be_capped(self, envelope: Envelope) -> bool:

@@ -98,7 +98,7 @@ class Reads:
     @property
     def commands(self) -> list[Command[Any]]:
         reads = self.tenant_read, self.wording_read, self.state_read, self.history_read
-        return [self.person_read, *filter(None, reads)]
+        return [self.person_read, *(each for each in reads if each)]
 
     @property
     def person(self) -> Person:

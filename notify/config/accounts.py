@@ -126,7 +126,8 @@ def numbers_in(provider: AnyProvider, values: Mapping[str, str]) -> dict[str, st
     if not isinstance(provider, ProfileProvider):
         return {}
     keys = {name: number_key(provider, values.get(name, "")) for name in number_names(provider)}
-    return {name: key for name, key in keys.items() if key}
+    # Several tenants may send under one name, which gets no replies.
+    return {n: key for n, key in keys.items() if (key.isdecimal() if n == "sender" else key)}
 
 
 def site_problems(

@@ -92,7 +92,11 @@ class Accounts(DirectoryEditor):
             result = "ok" if self._dry_run else self._write(tenant, old, new)
             if result == "taken":
                 problem = "belongs to another tenant, or to an account at another provider"
-                raise InvalidNotification(f"values.{next(iter(numbers))}", problem)
+                own_keys = old.numbers if old else ()
+                names = [f"values.{name}" for name, key in numbers.items() if key not in own_keys]
+                if len(names) == 1:
+                    raise InvalidNotification(names[0], problem)
+                raise InvalidNotification("values", f"{' or '.join(numbers)} {problem}")
             if result == "ok":
                 return self._describe(tenant, new, HEALTHY)
 

@@ -126,9 +126,9 @@ def _numbers(
 ) -> tuple[str, ...]:
     """Returns the index's keys for what a reply names as its receiver."""
     texts = [fields.read_field(event, paths) for paths in spec.receiver.values()]
-    if not spec.receiver:
-        texts = [
+    if not spec.receiver or "sender" in spec.receiver:
+        texts[:0] = (
             fields.read_destination(event, spec, region) or "",
             fields.read_field(event, spec.to),
-        ]
+        )
     return tuple(dict.fromkeys(filter(None, (number_key(provider, each) for each in texts))))

@@ -117,7 +117,10 @@ def names_receiver(event: Any, spec: ReplySpec, values: Mapping[str, str]) -> bo
 def is_addressed_to(
     event: Any, spec: ReplySpec, values: Mapping[str, str], region: str | None
 ) -> bool:
-    """Whether a reply was written to the provider that has these values."""
+    """Whether a reply was written to the provider that has these values.
+
+    The first value that both have decides, such as the number before its messaging service.
+    """
 
     def spellings(text: str) -> set[str]:
         bare = text.removeprefix("rcs:").removeprefix(spec.number_prefix)
@@ -127,10 +130,10 @@ def is_addressed_to(
         number = _look_up(forms, spec.region or region)
         return {bare.lstrip("+"), number or ""} - {""}
 
-    return any(
-        spellings(values.get(name, "")) & spellings(read_field(event, paths))
-        for name, paths in (spec.receiver or {"sender": spec.to}).items()
-    )
+    for name, paths in (spec.receiver or {"sender": spec.to}).items():
+        if (own := values.get(name)) and (named := read_field(event, paths)):
+            return bool(spellings(own) & spellings(named))
+    return False
 
 
 def _spellings(given: str, spec: ReplySpec) -> tuple[str, ...]:

@@ -93,16 +93,20 @@ async def take_receipts(request: Request) -> Response:
     names = {each.name for channel in settings.channels.values() for each in channel.providers}
     label = name if name in names else ""
     replies: ReplySpec | None = None
+    account: dict[str, str] = {}
 
     def refuse(result: str, error: Exception, response: Response) -> Response:
         services.metrics.receipt_requests.labels(label, result).inc()
-        log.warning("receipt not taken", extra=recurring(provider=label, error=str(error)))
+        log.warning(
+            "receipt not taken", extra=recurring(provider=label, error=str(error), **account)
+        )
         if replies and result in _REFUSED_REPLIES:
             _report_unreadable(services, label, _REFUSED_REPLIES[result])
         return response
 
     try:
         scope, provider, spec = authorize(settings, name, token, query)
+        account = {"tenant": scope.tenant} if scope.tenant else {}
         replies = None if scope.id else reply_spec(provider)
         sent = VendorRequest(
             url=f"{settings.receipts.url}/{name}/{token}{'?' if query else ''}{query}",

@@ -281,18 +281,21 @@ export class Client {
   }
 
   /**
-   * Lifts the causes of a suppression, or only those with the `reason`; resolves to false if there was none.
+   * Lifts the causes of a suppression, or only those with the `reason` and `tenant`; resolves to false if there was none.
    * An unsubscribe is lifted only if it is the sole cause, or if `reason` names it.
    * Rejects with `NotAllowed` for a STOP or a complaint.
    */
-  async unsuppress(channel: Channel, recipient: Id, { reason }: { reason?: string } = {}): Promise<boolean> {
+  async unsuppress(channel: Channel, recipient: Id, options: { reason?: string } & OfTenant = {}): Promise<boolean> {
+    const [reason, tenant] = [options.reason, options.tenant?.toString()];
+    const isNamed = (each: Schemas["CauseOfSuppression"]) =>
+      [undefined, each.reason].includes(reason) && [undefined, each.tenant].includes(tenant);
     for (let seen = 0; ; ) {
       const found = await this.suppression(channel, recipient);
-      if (!found || (reason !== undefined && !found.causes.some((each) => each.reason === reason))) return seen > 0;
-      if (reason === undefined && found.causes.length < seen) return true; // What is left was spared.
+      if (!found || !found.causes.some(isNamed)) return seen > 0;
+      if (found.causes.length < seen) return true; // What is left was spared.
       seen = found.causes.length;
       try {
-        await this.#transport.call("DELETE", `/suppressions/${segment(found.id)}`, { query: { reason } });
+        await this.#transport.call("DELETE", `/suppressions/${segment(found.id)}`, { query: { reason, tenant } });
         return true;
       } catch (error) {
         // It was replaced, or a retry has found it removed: look again.

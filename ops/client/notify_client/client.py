@@ -338,18 +338,27 @@ class Client:
         return map(Suppression.from_json, items)
 
     def unsuppress(
-        self, channel: str, recipient: str | int | UUID, *, reason: str | None = None
+        self,
+        channel: str,
+        recipient: str | int | UUID,
+        *,
+        reason: str | None = None,
+        tenant: str | int | UUID | None = None,
     ) -> bool:
-        """Lifts the causes of a recipient's suppression, or only those with the ``reason``.
+        """Lifts the causes of a suppression, or only those with the ``reason`` and ``tenant``.
 
         An unsubscribe is lifted only if it is the sole cause, or if ``reason`` names it. Returns
         False if there was none. Raises ``NotAllowed`` for a STOP or a complaint.
         """
-        seen, query = 0, {} if reason is None else {"reason": reason}
-        while (found := self.suppression(channel, recipient)) and reason in (None, *found.reasons):
-            if reason is None and len(found.reasons) < seen:  # What is left was spared.
+        named = {"reason": reason, "tenant": None if tenant is None else str(tenant)}
+        seen, query = 0, {name: value for name, value in named.items() if value is not None}
+        while (found := self.suppression(channel, recipient)) and any(
+            reason in (None, own) and named["tenant"] in (None, whose)
+            for own, whose in zip(found.reasons, found.tenants, strict=True)
+        ):
+            if len(found.reasons) < seen:  # What is left was spared.
                 break
-            seen = len(found.reasons) or 1
+            seen = len(found.reasons)
             try:
                 self._call("DELETE", f"/suppressions/{quote(found.id, safe='')}", query=query)
             except NotFound:  # It was replaced, or a retry has found it removed: look again.

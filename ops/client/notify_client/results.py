@@ -225,9 +225,13 @@ class Suppression:
     removable: bool
     reasons: tuple[str, ...] = ()
     """The reasons of all its causes. The other fields describe the first, which is the widest."""
+    tenants: tuple[str | None, ...] = ()
+    """For each of those causes, the only tenant whose messages it stops, or None."""
 
     @classmethod
     def from_json(cls, values: Mapping[str, Any]) -> Self:
-        values = {**values, "reasons": tuple(e["reason"] for e in values.get("causes", [values]))}
+        causes = values.get("causes", [values])
+        values = {**values, "reasons": tuple(each["reason"] for each in causes)}
+        values["tenants"] = tuple(each.get("tenant") for each in causes)
         known = {each.name: values[each.name] for each in fields(cls)}
         return cls(**known | {"since": datetime.fromisoformat(values["since"])})

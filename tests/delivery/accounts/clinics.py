@@ -28,7 +28,7 @@ profile = "twilio"
 values.account = "{PLATFORM_LOGIN}"
 values.api = "${{VENDORS}}"
 secrets.auth_token_file = "twilio-token"
-tenant_values = ["sender"]
+tenant_values = ["sender", "messaging_service"]
 replies_callback = "shop"
 """
 META = """

@@ -245,6 +245,7 @@ def test_in_the_second_terminal_it_edits_the_users_files(add, monkeypatch):
     ("arguments", "code", "message"),
     [
         (("smtp",), 2, "needs --set host=VALUE --set sender=VALUE"),
+        (("twilio", "--set=tenants=c1"), 2, "applications, "),
         (("sendgrid",), 1, "try sendgrid-api"),
         (("email",), 1, "try smtp, "),
         ((*SMTP, LOGIN[0]), 2, "needs --secret password=FILE"),

@@ -13,6 +13,7 @@ import pytest
 from playwright.sync_api import expect
 
 from notify import Attachment, Notification, load_settings
+from notify.intake import SendRequest, build
 from notify.local.application import enter_urls
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
@@ -25,6 +26,12 @@ from tests.support.web.page_checks import DESK, HOSTILE, PHONE, check_page
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 PIXEL = b64decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7")
+OWN_NUMBERS = {
+    "sms": PROVIDERS["sms"].replace("texts", "own-sms") + 'tenant_values = ["sender"]\n',
+    "whatsapp": '[[providers]]\nname = "own-whatsapp"\ntype = "profile"\n'
+    'profile = "whatsapp-cloud"\nvalues.language = "en"\nsandbox = "${NOTIFY_SANDBOX_HTTP}"\n'
+    'tenant_values = ["phone_number_id"]\n',
+}
 
 
 @pytest.fixture(scope="module")
@@ -54,6 +61,10 @@ def site(servers, tmp_path_factory):
                 "NOTIFY_RECEIPTS_URL": f"{site.api_url}/receipts",
                 "NOTIFY_RECEIPTS_SECRET_FILE": secret,
             }
+            site.environ["NOTIFY_ENCRYPTION_KEY_FILE"] = secret
+            for channel, text in OWN_NUMBERS.items():
+                with (directory / f"config/channels/{channel}.toml").open("a") as file:
+                    file.write(text)
             site.settings = load_settings(environ=site.environ)
             enter_urls(sandbox, site.settings)
             api = site.start("api", "--sandbox-viewer", sandbox.http_url)
@@ -158,6 +169,28 @@ def test_an_sms_has_its_segments_and_a_button_replies_stop(site, page):
         message.get_by_role("textbox", name="Reply").fill("Please stop texting me")
         message.get_by_role("button", name="Send reply").click()
         eventually(lambda: stores.suppressions.get("sms", text.recipient), "the typed opt-out")
+
+
+@pytest.mark.parametrize(("channel", "name"), [("sms", "sender"), ("whatsapp", "phone_number_id")])
+def test_a_reply_goes_to_the_tenant_whose_message_is_open(site, page, channel, name):
+    number = "+491701230050"
+    for tenant in "12":
+        site.cli("tenant", "set", tenant)
+        value = f"--value={name}=1202555010{tenant}"
+        assert not site.cli("tenant", "account", "set", tenant, f"own-{channel}", value).returncode
+        fields = {"channel": channel, "recipient": number, "body": f"From clinic {tenant}"}
+        sent = build(SendRequest(tenant=tenant, **fields))
+        expect(arrives(site, page, sent)).to_contain_text(f"1202555010{tenant}")
+    page.get_by_role("link", name="From clinic 1").click()
+    expect(page.get_by_role("article")).to_contain_text("12025550101")
+    page.get_by_role("button", name="Reply STOP").click()
+    expect(page.get_by_role("main")).to_contain_text("has replied")
+    page.goto(f"/suppressions?channel={channel}")
+    expect(page.get_by_role("main")).to_contain_text("Everything of tenant 1")
+    eventually(lambda: "delivered" in site.cli("status", sent.id).stdout, "the receipt")
+    site.cli("suppression", "remove", channel, number)
+    page.goto("/tenants/1")
+    check_page(page, "tenant-accounts")
 
 
 def test_a_push_and_a_signed_webhook(site, page):

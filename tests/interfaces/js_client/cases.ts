@@ -395,6 +395,20 @@ const cases: Record<string, () => Promise<void>> = {
     for (const each of missed) assert.equal((await client.status(each.id)).result, "missed");
   },
 
+  async managesAccounts() {
+    const [{ tenants }, tenant, values] = [client, unique(), { sender: "+12025550177" }];
+    await failure(NotFound, tenants.setAccount(tenant, "clinics", { values }));
+    await tenants.put(tenant);
+    await failure(InvalidRequest, tenants.setAccount(tenant, "clinics", { values: { url: "https://example.com" } }));
+    const stored = await tenants.setAccount(tenant, "clinics", { values, secrets: { token: "opensesame" } });
+    assert.deepEqual([stored.values, stored.secret_names, stored.state], [values, ["token"], "ok"]);
+    assert.ok(!JSON.stringify(stored).includes("opensesame"));
+    assert.deepEqual([await tenants.account(tenant, "clinics"), await tenants.accounts(tenant)], [stored, [stored]]);
+    await tenants.deleteAccount(tenant, "clinics");
+    await failure(NotFound, tenants.account(tenant, "clinics"));
+    await tenants.delete(tenant);
+  },
+
   async sendsEventsToEndpoints() {
     const [{ endpoints }, tenant, path] = [client, unique(), `/hook/${unique()}`];
     await client.tenants.put(tenant);

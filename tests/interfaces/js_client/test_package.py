@@ -25,7 +25,7 @@ from tests.interfaces.js_client.packing import (
     install_into_empty_project,
     run,
 )
-from tests.support.deployment import ROOT, Deployment
+from tests.support.deployment import PROVIDERS, ROOT, Deployment
 from tests.support.link_settings import links_environ
 from tests.support.manual import fenced
 from tests.support.providers.push_values import NODE
@@ -101,6 +101,9 @@ def variables(servers, tmp_path_factory):
         }
         site.environ |= links_environ(directory, f"{site.api_url}/p")
         site.environ["NOTIFY_ENCRYPTION_KEY"] = b64encode(os.urandom(32)).decode()
+        with (config / "channels/sms.toml").open("a") as file:
+            file.write(PROVIDERS["sms"].replace("texts", "clinics"))
+            file.write('tenant_values = ["sender"]\ntenant_secrets = ["token"]\n')
         site.start("worker", "normal")
         site.api()
         site.archiver()

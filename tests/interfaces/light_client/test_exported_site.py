@@ -282,3 +282,19 @@ def test_another_file_is_refused(tmp_path, text):
     (path := tmp_path / "site.json").write_text(text)
     with pytest.raises(ValueError, match="newer" if "2" in text else "notify config export"):
         FakeClient(site=path)
+
+
+def test_the_export_has_the_optional_channels_that_workflows_need(tmp_path):
+    config = shutil.copytree(ROOT / "config", tmp_path / "config")
+    write_workflow(config, "ask", STEPS, "account")
+    write_sequence(config, 'ask after = "1d"', name="own")
+    settings = load_settings(config, environ={})
+    assert "person" not in settings.channels
+    (path := tmp_path / "site.json").write_text(
+        json.dumps(export_site(settings, Templates(config / "templates")))
+    )
+    fake = FakeClient(site=path)
+    fake.put_person(WHO, email="exported@example.com")
+    assert fake.start_sequence("own", WHO, CODE).id
+    with pytest.raises(InvalidRequest, match="channel"):
+        fake.send("whatsapp", NUMBER, body="Hi")

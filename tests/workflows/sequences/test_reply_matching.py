@@ -6,10 +6,12 @@ from itertools import count
 
 import pytest
 
+from notify.config import load_settings
 from notify.core.labels import RUN_LABEL, SEQUENCE_LABEL
 from notify.core.record import NotificationRecord, State
 from notify.core.sequence_replies import SentMessage, answered_step, may_acknowledge
 from notify.core.sequences import PlannedStep, SequenceEnding, SequencePlan
+from notify.providers.receipts.addressees import may_answer
 from tests.workflows.sequences.reply_values import reply_text
 
 pytestmark = pytest.mark.unit
@@ -142,3 +144,31 @@ def test_a_button_s_payload_may_carry_the_code():
 def test_a_shared_code_counts_only_if_the_other_sequence_had_ended_before(kind, ended, expected):
     twin = replace(TWIN, **{kind: ended and SequenceEnding(at=ago(ended))})
     assert answered(f"YES {A.code}", [sent(2, A), sent(50, twin)], (A, twin)) == expected
+
+
+@pytest.mark.parametrize(
+    ("provider", "to", "expected"),
+    [
+        ("texts", "+12025550199", True),
+        ("standby", "+12025550101", True),
+        ("other", "+12025550101", False),
+        ("other", None, True),
+        ("pool", "+12025550101", True),
+        ("removed", "+12025550101", True),
+    ],
+)
+def test_a_message_is_left_out_only_if_its_number_is_known_to_be_another(
+    tmp_path, provider, to, expected
+):
+    senders = {"texts": "+12025550101", "standby": "2025550101", "other": "+12025550102"}
+    (tmp_path / "channels").mkdir()
+    (tmp_path / "notify.toml").touch()
+    (tmp_path / "channels/sms.toml").write_text(
+        "".join(
+            f'[[providers]]\nname = "{name}"\ntype = "profile"\nprofile = "generic-http"\n'
+            f'values = {{ url = "https://sms.example", sender = "{sender}" }}\n'
+            for name, sender in (senders | {"pool": "Clinic"}).items()
+        )
+    )
+    reply, settings = reply_text("YES", at=NOW, to=to), load_settings(tmp_path, environ={})
+    assert may_answer(reply, sent(1, A, provider=provider).record, settings) is expected

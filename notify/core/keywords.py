@@ -17,6 +17,23 @@ _COURTESY: Final = (
     *("THANKS", "THANK YOU", "THANK U", "THANKYOU", "THX", "MANY THANKS", "THANKS A LOT"),
     *("THANK YOU VERY MUCH", "THANK YOU SO MUCH", "MERCI", "SVP", "S IL VOUS PLAIT"),
 )
+_COURTESY_IN_ANSWERS: Final = (
+    *(
+        "BITTE",
+        "DANKE",
+        "VIELEN DANK",
+        "DANKE SCHON",
+        "GERNE",
+        "HALLO",
+        "BONJOUR",
+        "MERCI BEAUCOUP",
+    ),
+    *("GRACIAS", "MUCHAS GRACIAS", "POR FAVOR", "HOLA", "GRAZIE", "PER FAVORE", "CIAO"),
+    *("OBRIGADO", "OBRIGADA", "BEDANKT", "DANK JE", "DANK U", "GRAAG"),
+)
+_QUESTION_MARKS: Final = "?¿？؟⁇⁈⁉‽"
+_FROWN: Final = re.compile(r":'?-?\(")
+_APPROVING: Final = "👍👌✅✔☑🙏🙂😊☺😀😃❤♥"
 _COMPLEMENTS: Final = (
     *("ME", "NOW", "TEXTING", "MESSAGING", "CONTACTING", "SENDING", "THIS NUMBER"),
     *("TEXTS", "MESSAGES", "THESE TEXTS", "THESE MESSAGES"),
@@ -62,10 +79,38 @@ def find_button_keyword(
     return find_keyword(label, stops, starts)
 
 
-def _stop_word_in(words: str, stop_words: Collection[str]) -> str | None:
-    known = {*stop_words, *_COURTESY, *_COMPLEMENTS}
+def is_answer(text: str, words: Collection[str]) -> bool:
+    """Whether a reply says one of these words, and casts no doubt on it.
+
+    Like a stop word, it may come with courtesy, repetition or a signature. A question mark or a
+    symbol that is not known to approve is doubt.
+    """
+    if text.strip().upper() in words:  # such as a word that is an emoji
+        return True
+    if any(map(_casts_doubt, text)) or _FROWN.search(text):
+        return False
+    forms = [keyword_form(text)]
+    # A dash may also begin a reservation, so only a name counts after it.
+    if (start := _SIGNATURE.search(text)) and (
+        start[0][0].isalpha() or text[start.end() :].istitle()
+    ):
+        forms.append(keyword_form(text[: start.start()]))
+    known = {*words, *_COURTESY, *_COURTESY_IN_ANSWERS}
+    return any(each in words for form in forms for each in _phrases(form, known))
+
+
+def _casts_doubt(character: str) -> bool:
+    is_symbol = unicodedata.category(character) == "So"
+    return character in _QUESTION_MARKS or (is_symbol and character not in _APPROVING)
+
+
+def _phrases(words: str, known: Collection[str]) -> list[str]:
+    """Splits words into known phrases. Returns none if anything else is among them."""
     longest_first = "|".join(map(re.escape, sorted(known, key=len, reverse=True)))
     phrases: list[str] = re.findall(rf"(?:{longest_first})(?!\S)|\S+", words)
-    if not known.issuperset(phrases):
-        return None
+    return phrases if all(each in known for each in phrases) else []
+
+
+def _stop_word_in(words: str, stop_words: Collection[str]) -> str | None:
+    phrases = _phrases(words, {*stop_words, *_COURTESY, *_COMPLEMENTS})
     return next((each for each in phrases if each in stop_words and each not in _ONLY_ALONE), None)

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
 from notify.core.family import ancestor_ids
-from notify.core.keywords import keyword_form
+from notify.core.keywords import is_answer
 from notify.core.labels import InternalLabels
 from notify.core.record import NotificationRecord
 from notify.core.replies import ReplyText, is_in_conversation
@@ -17,11 +17,7 @@ from notify.core.sequences import PlannedStep, SequencePlan
 
 _LONGEST_TEXT: Final = 100
 _DOUBTFUL_FOR: Final = timedelta(days=1)
-_CODE: Final = r"(?P<code>\d(?:\W?\d){3})"
-_WITH_CODE: Final = tuple(
-    re.compile(each, re.DOTALL)
-    for each in (rf"(?P<word>.+?){_CODE}\W*", rf"\W*{_CODE}(?P<word>.+)")
-)
+_CODE: Final = re.compile(r"(?=(\d(?:\W?\d){3}))")  # a word may be a digit, so matches overlap
 
 
 class SentMessage(NamedTuple):
@@ -49,16 +45,18 @@ def may_acknowledge(reply: ReplyText) -> bool:
     return is_short and not reply.partial and reply.keyword != "stop"
 
 
-def coded_words(reply: ReplyText) -> set[tuple[str, str]]:
-    """Returns each way to read the text, or a button's payload, as a word and a code."""
+def coded_texts(reply: ReplyText) -> set[tuple[str, str]]:
+    """Returns each way to read the text, or a button's payload, as an answer and a code."""
     texts = (
         each for each in (reply.text, reply.button_payload or "") if len(each) <= _LONGEST_TEXT
     )
     return {
-        (keyword_form(found["word"]), "".join(str(int(e)) for e in found["code"] if e.isdecimal()))
+        (
+            f"{text[: code.start(1)]} {text[code.end(1) :]}",
+            "".join(str(int(each)) for each in code[1] if each.isdecimal()),
+        )
         for text in texts
-        for pattern in _WITH_CODE
-        if (found := pattern.fullmatch(text))
+        for code in _CODE.finditer(text)
     }
 
 
@@ -76,19 +74,29 @@ def answered_step(
     known to have another sender. ``is_complete`` is false if it has got too many to read them all.
     ``plans`` are by id.
     """
-    coded = coded_words(reply)
+    coded = coded_texts(reply)
     steps = {each.plan.id: each for each in reversed([*_steps(messages, plans)])}
-    if named := [e for e in steps.values() if coded & {(w, e.plan.code) for w in e.plan.reply}]:
+    named = [
+        each
+        for each in steps.values()
+        if any(code == each.plan.code and is_answer(text, each.plan.reply) for text, code in coded)
+    ]
+    if named:
         return _only_open(named)
     visible = (each for each in messages if each.sequence or not is_secret(each.record))
     if not is_complete or (latest := next(visible, None)) is None:
         return None
     answered = next(_steps([latest], plans), None)
-    if answered is None or keyword_form(reply.text) not in answered.plan.reply:
+    if answered is None or not is_answer(reply.text, answered.plan.reply):
         return None
-    if any(word in answered.plan.reply for word, _ in coded):  # the button of another sequence
+    if any(is_answer(text, answered.plan.reply) for text, _ in coded):  # another sequence's button
         return None
-    rivals = [each for each in messages if each.sequence and reply.at - each.at < _DOUBTFUL_FOR]
+    rivals = [
+        each
+        for each in messages
+        if each.sequence and reply.at - each.at < _DOUBTFUL_FOR
+        if not _had_ended(plans.get(each.sequence), latest.at)
+    ]
     # The reply may have gone to another of the site's numbers, where it answers something else.
     if not is_in_conversation(latest.record, reply):
         rivals += filter(
@@ -113,5 +121,10 @@ def _steps(
 def _only_open(named: Collection[AnsweredStep]) -> AnsweredStep | None:
     """Among sequences with one code, the one whose message was sent after all others had ended."""
     latest = max(named, key=lambda each: each.sent_at)
-    endings = (each.plan.acknowledged or each.plan.cancelled for each in named if each != latest)
-    return latest if all(each and each.at < latest.sent_at for each in endings) else None
+    others = (each.plan for each in named if each != latest)
+    return latest if all(_had_ended(each, latest.sent_at) for each in others) else None
+
+
+def _had_ended(plan: SequencePlan | None, at: datetime) -> bool:
+    ending = plan and (plan.acknowledged or plan.cancelled)
+    return ending is not None and ending.at < at

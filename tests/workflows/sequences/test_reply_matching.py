@@ -121,6 +121,52 @@ def test_a_bare_word_counts_only_if_it_can_mean_one_sequence(messages, expected)
     assert answered("yes!", messages) == expected
 
 
+ACKNOWLEDGING = (
+    *("Yes please", "Yes, thank you!", "Hi, yes", "Yes yes", "Yes -- Ada", "yes 👍🏽", "✅ YES"),
+    *(
+        "Yes\nSent from my iPhone",
+        "Ja bitte",
+        "Ja, vielen Dank",
+        "Oui merci",
+        "Sí, gracias",
+        "はい。",
+    ),
+)
+DOUBTFUL = (
+    *(
+        "Yes?",
+        "¿Sí",
+        "はい？",
+        "Yes 👎",
+        "❌ YES",
+        "Yes 🤔",
+        "yes :(",
+        "Not yes",
+        "Please",
+        "Thanks 👍",
+    ),
+    *("Yes but I can't come", "Yes — but I can't come", "Ja, aber später", "Oui et non"),
+)
+
+
+@pytest.mark.parametrize("text", [*ACKNOWLEDGING, *DOUBTFUL])
+@pytest.mark.parametrize("form", ["{}", f"{A.code} {{}}"])
+def test_a_word_may_have_courtesies_but_no_doubt(text, form):
+    plans = [replace(A, reply=("YES", "JA", "OUI", "SI", "はい"))]
+    expected = "a:ask" if text in ACKNOWLEDGING else None
+    assert answered(form.format(text), [sent(1, A)], plans) == expected
+
+
+def test_courtesy_may_follow_the_code():
+    assert answered(f"Yes {A.code} thanks", [sent(1, B), sent(2, A)]) == "a:ask"
+
+
+@pytest.mark.parametrize(("cancelled", "expected"), [(1.5, "a:ask"), (0.5, None)])
+def test_a_moved_appointment_is_no_rival_once_the_new_step_was_sent(cancelled, expected):
+    moved = replace(B, cancelled=SequenceEnding(at=ago(cancelled)))
+    assert answered("YES", [sent(1, A), sent(2, B)], (A, moved)) == expected
+
+
 def test_a_number_with_more_messages_than_are_read_needs_the_code():
     assert answered("YES", [sent(1, A)], is_complete=False) is None
     assert answered(f"YES {A.code}", [sent(1, A)], is_complete=False) == "a:ask"

@@ -64,7 +64,7 @@ def _newly_acknowledged(
         was_reported = ACKNOWLEDGED in before and before.get("plan") == after.get("plan")
         if _acknowledges(change) and "plan" in after and not was_reported:
             ending = SequenceEnding.from_json(after[ACKNOWLEDGED])
-            if change.at - ending.at < _COPIES_REPORTED_FOR:
+            if change.at - ending.at < _COPIES_REPORTED_FOR and not ending.while_cancelled:
                 yield SequencePlan.from_json(after["plan"], None, None), ending
 
 

@@ -28,7 +28,6 @@ from notify.core.notification import PRIORITIES
 from notify.core.sequences import AcknowledgedBy, SequencePlan
 from notify.errors import (
     PublishError,
-    SequenceCancelled,
     Unavailable,
     UsageError,
 )
@@ -145,8 +144,7 @@ def acknowledge(context: Context, id: str, yes: bool) -> None:
     stores = context.stores
     plan = _plan(id, stores)
     with Schedules(context.settings) as schedules:
-        if ending.is_cancelled(plan, stores, schedules):
-            raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
+        ending.check_acknowledgeable(plan, stores, schedules)
         if yes:
             ending.acknowledge(plan, stores, schedules, how=AcknowledgedBy.COMMAND, by=context.by)
     done = "acknowledged" if yes else "would be acknowledged; repeat with --yes"

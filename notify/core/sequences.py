@@ -77,13 +77,16 @@ class SequenceEnding:
     """An acknowledgement or a cancellation.
 
     ``by`` names a key or a user, and never a recipient. For a link or a reply, ``step`` is the one
-    that was answered, which tells who did.
+    that was answered, which tells who did. ``while_cancelled`` marks an acknowledgement that came
+    while a cancellation of a label or the like covered the sequence. It stops the steps in case
+    that is lifted, but confirms nothing to anybody.
     """
 
     at: datetime
     by: str = ""
     how: str = ""
     step: str | None = None
+    while_cancelled: bool = False
 
     def to_json(self) -> str:
         return _encode({name: value for name, value in asdict(self).items() if value})

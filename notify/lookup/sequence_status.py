@@ -1,7 +1,7 @@
 """The state of a sequence, from its plan and from what the stores know of its steps."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
@@ -11,7 +11,13 @@ from notify.core.clock import site_now
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.runs import PERSON
-from notify.core.sequences import PlannedStep, SequencePlan, SequenceState, sequence_key
+from notify.core.sequences import (
+    PlannedStep,
+    SequenceEnding,
+    SequencePlan,
+    SequenceState,
+    sequence_key,
+)
 from notify.core.status import PENDING_STATES
 from notify.errors import LedgerUnavailable, NotFound
 from notify.intake.sequences.starting import completable_until
@@ -69,6 +75,11 @@ class SequenceStatus:
     """The ids of the steps that were cancelled one by one, which cancels no sequence."""
 
     @property
+    def is_beyond_lifting(self) -> bool:
+        """Whether the sequence itself was cancelled, or its person was erased."""
+        return bool(self.plan.cancelled) or self.is_erased
+
+    @property
     def state(self) -> SequenceState:
         plan = self.plan
         own = [e for e in self.steps if not (e.step.overdue or plan.stopped_by(e.step))]
@@ -77,7 +88,9 @@ class SequenceStatus:
         last = max(own, key=lambda each: each.step.at, default=None)
         # A label, a recipient or an application may have been cancelled, which the plan lacks.
         was_cut_short = not is_open and last is not None and last.reason == Reason.CANCELLED
-        if plan.cancelled or self.is_erased or was_cut_short:
+        if (ending := plan.acknowledged) and ending.while_cancelled and not is_open:
+            was_cut_short = was_cut_short or last is None or last.step.at < ending.at
+        if self.is_beyond_lifting or was_cut_short:
             return SequenceState.CANCELLED
         if plan.acknowledged:
             return SequenceState.ACKNOWLEDGED
@@ -91,9 +104,13 @@ class SequenceStatus:
             "sequence": plan.sequence,
             "state": self.state,
             "started_at": plan.started_at,
-            "acknowledged": ending and asdict(ending) | {"by": ending.by or None},
+            "acknowledged": ending and _as_shown(ending),
             "steps": [each.to_dict() for each in self.steps],
         }
+
+
+def _as_shown(ending: SequenceEnding) -> dict[str, Any]:
+    return {"at": ending.at, "by": ending.by or None, "how": ending.how, "step": ending.step}
 
 
 def find_plan(id: str, stores: Stores) -> SequencePlan:

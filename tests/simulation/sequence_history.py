@@ -210,13 +210,14 @@ class SequenceHistory:
             try:
                 survived = self._call(call, places=16 + 8 * len(request.steps))
             except SequenceCancelled:
-                if "cancelled" not in states:
+                if states != {"cancelled"}:
                     self.found.append(f"{request.id} cannot be {ending}")
                 return
             if survived and ending == "acknowledged" and states == {"cancelled"}:
                 self.found.append(f"{request.id} was acknowledged although it is cancelled")
             elif survived or self.shop.has_ending(request, ending):
                 request.end(ending)
+                request.may_stay_cancelled |= "cancelled" in states
             else:
                 for each in request.covered_by(ending):
                     each.stops |= {ending} if self.shop.is_cancelled_by_id(each) else set()

@@ -180,6 +180,8 @@ class Request:
     items: list = field(default_factory=list)
     started: float = math.inf
     endings: set = field(default_factory=set)
+    may_stay_cancelled: bool = False
+    """Whether it may have been acknowledged during a cancellation that can be lifted."""
 
     def accept(self, now):
         self.started = now
@@ -260,6 +262,6 @@ class Request:
         if all(each in stopped or each.statuses(now) & _LOOK_ENDED for each in waiting):
             true.add("finished")
         if "acknowledged" in self.endings:
-            true = {"acknowledged"}
+            true = {"acknowledged", "cancelled"} if self.may_stay_cancelled else {"acknowledged"}
         # The manual leaves open how much a label or a recipient must cover.
         return true | {"cancelled"} if stopped and not is_running else true

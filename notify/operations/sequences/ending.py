@@ -17,7 +17,7 @@ from notify.core.sequences import (
     SequenceState,
 )
 from notify.errors import SequenceCancelled
-from notify.lookup.sequence_status import sequence_status
+from notify.lookup.sequence_status import SequenceStatus, sequence_status
 from notify.operations.cancelling.by_id import cancel_id
 from notify.operations.cancelling.digest_item import leaves_its_digest
 from notify.operations.cancelling.full_redis import unless_full
@@ -40,15 +40,16 @@ def acknowledge(
 ) -> SequencePlan:
     """Cancels the steps without ``even_if_acknowledged``, and returns the plan afterwards.
 
-    The first acknowledgement is the one that is kept. Raises ``SequenceCancelled``.
+    The first acknowledgement is the one that is kept. It is also stored during a cancellation that
+    can be lifted. Raises ``SequenceCancelled`` for any other.
     """
-    if is_cancelled(plan, stores, schedules):
-        raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
+    status = check_acknowledgeable(plan, stores, schedules)
     if plan.acknowledged:
         return plan
     stopped = (each for each in plan.steps if not each.even_if_acknowledged)
     _stop(plan, stopped, stores, schedules, by=ACKNOWLEDGEMENT)
-    ending = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by, how=how, step=step)
+    now, is_covered = stores.ledger.now().astimezone(UTC), status.state is SequenceState.CANCELLED
+    ending = SequenceEnding(at=now, by=by, how=how, step=step, while_cancelled=is_covered)
     plan = stores.sequences.end(plan, "acknowledged", ending)
     if not plan.acknowledged:
         raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
@@ -64,8 +65,18 @@ def cancel_sequence(
     return stores.sequences.end(plan, "cancelled", ending)
 
 
+def check_acknowledgeable(
+    plan: SequencePlan, stores: Stores, schedules: Schedules
+) -> SequenceStatus:
+    """Returns the status, as far as Redis knows it. Raises ``SequenceCancelled``."""
+    status = sequence_status(plan, stores, schedules, archived=lambda _: ())
+    if status.is_beyond_lifting:
+        raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
+    return status
+
+
 def is_cancelled(plan: SequencePlan, stores: Stores, schedules: Schedules) -> bool:
-    """Whether a sequence's state is ``cancelled``, so that it cannot be acknowledged."""
+    """Whether a sequence's state is ``cancelled``."""
     status = sequence_status(plan, stores, schedules, archived=lambda _: ())
     return status.state is SequenceState.CANCELLED
 

@@ -5,6 +5,7 @@ or its people, because messages are forwarded.
 """
 
 import logging
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -51,15 +52,16 @@ def _respond(request: Request, services: Services, link: StepLink) -> Response |
     reader = people[step.person] if step.person else None
     tenant = stores.tenants.get(plan.tenant) if plan.tenant else None
     notice = "acknowledged_before" if plan.acknowledged else None
-    if request.method != "POST":
-        if is_cancelled(plan, stores, schedules):
-            return _render(request, services, 200, reader, tenant, problem="acknowledge_cancelled")
-        return _render(request, services, 200, reader, tenant, notice=notice)
-    try:
-        acknowledge(plan, stores, schedules, how=AcknowledgedBy.LINK, step=step.name)
-    except SequenceCancelled:
-        return _render(request, services, 409, reader, tenant, problem="acknowledge_cancelled")
-    return _render(request, services, 200, reader, tenant, notice=notice or "acknowledged")
+    is_pressed = request.method == "POST"
+    if is_pressed:
+        with suppress(SequenceCancelled):
+            acknowledge(plan, stores, schedules, how=AcknowledgedBy.LINK, step=step.name)
+            notice = notice or "acknowledged"
+        plan = stores.sequences.get_by_key(link.sequence_key) or plan
+    if is_cancelled(plan, stores, schedules):
+        status = 409 if is_pressed else 200
+        return _render(request, services, status, reader, tenant, problem="acknowledge_cancelled")
+    return _render(request, services, 200, reader, tenant, notice=notice)
 
 
 def _read_plan(link: StepLink, stores: Stores) -> SequencePlan | None:

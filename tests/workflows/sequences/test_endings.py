@@ -67,20 +67,18 @@ def test_an_interrupted_acknowledgement_can_be_repeated(site, stepped, id):
     assert stepped.show(id)["state"] == "acknowledged"
 
 
-def test_a_sequence_that_a_label_has_cancelled_is_not_acknowledged_until_that_is_lifted(
-    site, stepped, id
-):
+def test_an_acknowledgement_during_a_cancellation_counts_once_that_is_lifted(site, stepped, id):
     ada, label = site.someone(), ("--label", f"visit={id}")
     stepped.start(id, write_sequence(site.config, *VISIT), ada, *label)
     stepped.work()
     stepped.command("cancel", *label, "--yes")
     assert stepped.show(id)["state"] == "cancelled"
-    end(stepped, "acknowledge", id, codes=(2,))
-    stepped.command("cancel", *label, "--lift", "--yes")
-    assert stepped.show(id)["state"] == "running"
     end(stepped, "acknowledge", id)
+    assert stepped.show(id)["state"] == "cancelled"
+    stepped.command("cancel", *label, "--lift", "--yes")
+    assert stepped.show(id)["state"] == "acknowledged"
     stepped.work(hours=2)
-    assert stepped.texts(ada) == ["one", "three"]
+    assert (stepped.texts(ada), stepped.show(id)["state"]) == (["one", "three"], "acknowledged")
 
 
 @pytest.mark.parametrize("acknowledged_first", [False, True])

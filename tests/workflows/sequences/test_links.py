@@ -100,7 +100,11 @@ def test_a_moved_appointment_is_not_confirmed_through_its_old_link(site, how):
         page = call(method, site.link(plan))
         assert page.status_code == status
         assert "was cancelled" in page.text and "<button" not in page.text
-    assert site.ending(plan) == before
+    if how == "by label":  # which can be lifted
+        assert site.ending(plan).while_cancelled
+        assert site.shop.acknowledge(plan.id).json()["state"] == "cancelled"
+    else:
+        assert site.ending(plan) == before
 
 
 def test_a_link_that_is_forged_or_of_another_use_or_purpose_does_nothing(site):

@@ -298,7 +298,7 @@ class SmsReply(BaseModel):
     """Set if the person tapped a button or a list item, whose label is the text: the value that
     the sender gave it, which may be empty."""
     tenant: str | None = None
-    """Only present if the reply came to a tenant's own account."""
+    """Set if the reply came to a tenant's own account."""
 
 
 class SmsReplyBody(BaseModel):

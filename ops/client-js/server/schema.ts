@@ -4389,7 +4389,7 @@ export interface components {
             button_payload?: string | null;
             /**
              * Tenant
-             * @description Only present if the reply came to a tenant's own account.
+             * @description Set if the reply came to a tenant's own account.
              */
             tenant?: string | null;
         };

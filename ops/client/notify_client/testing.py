@@ -149,10 +149,11 @@ class _Fake:
             "part_number": part_number,
             "part_count": part_count,
             "keyword": keyword,
+            "tenant": tenant,
             "in_reply_to": answered.get("id"),
             "labels": answered.get("labels", {}),
         }
-        return _signed(channel, data | ({"tenant": tenant} if tenant else {}), secret)
+        return _signed(channel, data, secret)
 
 
 class FakeClient(_Fake, Client):

@@ -148,7 +148,7 @@ def test_a_stop_to_an_unknown_number_stops_everything(clinics):
     post_as_twilio(clinic.url, token=SECRET, From=patient, To="+12025559999", Body="STOP")
     assert (stopped(clinics, patient), clinic.send(patient).reason) == ([""], "suppressed")
     event = forwarded(clinics, patient, "STOP")
-    assert (event.get("tenant"), event["in_reply_to"]) == (None, None)
+    assert (event["tenant"], event["in_reply_to"]) == (None, None)
 
 
 def test_an_accounts_url_is_believed_only_about_its_tenant(clinics):

@@ -34,6 +34,8 @@ from tests.support.workflows.sequences_site import write_sequence
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
+TEXTS_GUIDE = GUIDE.with_name("tenant-texts.md")
+
 
 @pytest.fixture(scope="module")
 def clinics(servers, tmp_path_factory):
@@ -47,6 +49,9 @@ def clinics(servers, tmp_path_factory):
             name="visit",
             head='reply = ["YES"]',
         )
+        for name, text in (*fenced(TEXTS_GUIDE, "toml"), *fenced(TEXTS_GUIDE, "jinja")):
+            (path := site.config.parent / name).parent.mkdir(exist_ok=True)
+            path.write_text(text)
         # The guide's key is the only one that this command makes.
         (create,) = (each for each in commands(GUIDE) if "api-key" in each.words)
         site.guides_key = site.deployment.cli(*create.words[1:]).stdout.strip()
@@ -75,11 +80,21 @@ def test_following_the_guide_a_stop_to_one_clinic_leaves_the_others_alone(clinic
     clinics.vendors.tokens[f"AC{token}"] = token
     environ = {"API": f"{clinics.deployment.api_url}/v1", "KEY": clinics.guides_key}
     start = 'curl() { command curl --silent --fail-with-body "$@" && echo; }\n'
-    script = start + "\n".join(text for _, text in fenced(GUIDE, "sh"))
+    script = start + "\n".join(
+        text for page in (GUIDE, TEXTS_GUIDE) for _, text in fenced(page, "sh")
+    )
     printed = subprocess.check_output(["sh", "-ec", script], env=os.environ | environ, text=True)
-    _, account, message = map(json.loads, printed.splitlines())
+    _, account, texts, message, _ = map(json.loads, printed.splitlines())
     clinics.until_archived(message["id"], "sent")
     assert senders(clinics, patient) == [number] and token not in printed.replace(f"AC{token}", "")
+
+    assert texts["previews"]["sms"]["body"] == "Lakeside Clinic: Dr. Li expects you on Mar 1, 2027."
+    clinics.people.put("new", sms=(new := new_patient()))
+    start = {"start": "2027-03-05T09:00:00Z"}
+    clinics.shop.send_to("new", "visit-reminder", start, tenant="lakeside")
+    (call,) = eventually(lambda: [e for e in clinics.vendors.calls if e.fields["To"] == new], "it")
+    assert (call.sender, "Mar 5, 2027 at 9:00" in call.fields["Body"]) == (number, True)
+    assert call.fields["Body"].endswith("Please bring your card.")
 
     stop = {"From": patient, "To": number, "Body": "STOP"}
     assert post_as_twilio(account["receipts_url"], token=token, **stop) == 200

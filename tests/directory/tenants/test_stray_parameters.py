@@ -17,13 +17,13 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("te
 DOCUMENT = json.loads((ROOT / "ops/openapi.json").read_text())
 WITHOUT_TENANTS = ("/health", "/v1/templates", "/v1/alertmanager")
 SAMPLES = TEXT | {"notifications": [TEXT], "ids": ["n"], "since": LATER, "topics": ["t"]}
-SAMPLES |= {"mime": "SGk=", "recipients": ["ada@example.com"]}
+SAMPLES |= {"mime": "SGk=", "recipients": ["ada@example.com"], "texts": {}}
 
 
 @pytest.fixture(scope="module")
 def app(site):
     scopes = [*EVERYTHING, "suppress", "suppressions", "endpoints", "secrets", "schedules"]
-    scopes.append("content")
+    scopes += ["content", "accounts"]
     app = Application(
         site.deployment.api_url, create_key(site.config, name="all", scopes=scopes)[1]
     )

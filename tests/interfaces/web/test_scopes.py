@@ -50,7 +50,12 @@ ROUTES = {
         *(f"POST people/x/inbox/{action}" for action in ("read", "archive", "delete")),
         "GET broadcasts/x/missed",
     ],
-    "tenants": ["GET tenants", "GET PUT PATCH DELETE tenants/x"],
+    "tenants": [
+        "GET tenants",
+        "GET PUT PATCH DELETE tenants/x",
+        "GET PUT DELETE tenants/x/texts/x/x",
+    ],
+    "accounts": ["GET tenants/x/accounts", "GET PUT DELETE tenants/x/accounts/x"],
     "topics": ["GET POST topics/x/subscribers", "DELETE topics/x", "GET people/x/topics"],
     "broadcast": ["POST broadcasts", "DELETE broadcasts/x"],
     "broadcast read": ["GET broadcasts/x"],

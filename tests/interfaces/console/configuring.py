@@ -1,5 +1,6 @@
 """Changes the settings of a running console."""
 
+import re
 import signal
 
 from tests.support.deployment import Deployment
@@ -7,7 +8,8 @@ from tests.support.waiting import eventually
 
 
 def without_console(site: Deployment) -> str:
-    return (site.settings.directory / "notify.toml").read_text().partition("[console]")[0]
+    text = (site.settings.directory / "notify.toml").read_text()
+    return re.sub(r"(?ms)^\[console\].*?(?=^\[(?!\[?console)|\Z)", "", text)
 
 
 def configure(site: Deployment, console: str, until: str = "configuration read again") -> None:

@@ -6,6 +6,7 @@ through no lasting fault of its own address, is sent separately, as a notificati
 """
 
 import hashlib
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -16,6 +17,7 @@ SOME_COPIES_SENT: Final = "some_copies_sent"
 """Likewise, if only some copies were sent. The record of a failure does not say which."""
 SEPARATE: Final = "separate"
 """The stored code, and the state, of a copy that was queued as a notification of its own."""
+_SEPARATE_ID: Final = re.compile("(.+):copy-[0-9a-f]{16}")
 _STORED: Final = ("kind", "recipient", "recipient_key", "reason", "code")
 
 
@@ -57,6 +59,12 @@ def separate_id(email_id: str, recipient_key: str) -> str:
     """The id under which a copy is sent separately. It keeps the application's prefix."""
     suffix = hashlib.sha256(f"{email_id} {recipient_key}".encode()).hexdigest()[:16]
     return f"{email_id[:106]}:copy-{suffix}"
+
+
+def copied_id(id: str) -> str | None:
+    """The email's id in the id of its separate copy; None for any other id."""
+    found = _SEPARATE_ID.fullmatch(id) if ":copy-" in id else None
+    return found[1] if found else None
 
 
 def encode_copies(copies: Iterable[CopyRecord]) -> list[list[Any]]:

@@ -2,16 +2,21 @@
 
 from dataclasses import replace
 from datetime import datetime
+from typing import Final
 
 from notify.config.allowlist import Allowlist
 from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT, LeftOut, separate_id
 from notify.core.email_fields import COPY_FIELDS, Mailbox
-from notify.core.labels import LabelRule, labels_with, without_labels
+from notify.core.labels import IN_BATCH, LabelRule, labels_with, without_labels
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, DeliveryFailure, Outcome, PermanentFailure, Reason
 from notify.directory.suppressions import RecipientStatus, SuppressionList
+from notify.ledger import BATCH
 from notify.recipients.copies import copies_of
 from notify.recipients.identity import hash_recipient
+
+# A separate copy stays in its batch, so that cancelling the batch stops it.
+_DROPPED_LABELS: Final = {*labels_with(LabelRule.NOT_RESENT)} - {BATCH, IN_BATCH}
 
 
 class Copies:
@@ -88,7 +93,7 @@ class Copies:
             cc=(),
             bcc=(),
             callback=None,
-            labels=without_labels(email.labels, *labels_with(LabelRule.NOT_RESENT)),
+            labels=without_labels(email.labels, *_DROPPED_LABELS),
             created_at=now,
         )
 

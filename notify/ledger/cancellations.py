@@ -21,6 +21,7 @@ from itertools import cycle
 from typing import Any, Final, NamedTuple, Self
 
 from notify.core.conditions import without_conditions
+from notify.core.copies import copied_id
 from notify.core.family import ancestor_ids, is_further_recipient
 from notify.core.guard_retention import GUARDS, Guard, Retentions
 from notify.core.kinds import Kind, kind_from_labels
@@ -317,6 +318,9 @@ def selectors(
 ) -> list[str]:
     """Returns everything by which a notification can be cancelled, such as "label team=sales"."""
     found = [f"{ID} {id}"]
+    if email_id := copied_id(id):  # what cancels an email also cancels its separate copies
+        found.append(f"{ID} {email_id}")
+        id = email_id
     if labels:
         internal = InternalLabels(labels)
         found += (f"{ID} {each}" for each in ancestor_ids(id, labels))

@@ -18,6 +18,7 @@ import pytest
 import requests
 
 from notify import Attachment, InvalidNotification, Schedules, load_settings
+from notify.core.copies import separate_id
 from notify.core.message import Envelope
 from notify.errors import InvalidInput
 from notify.recipients import hash_recipient
@@ -282,6 +283,24 @@ def test_a_deferred_copy_is_retried_alone(site, people):
     assert f"cc m***@example.com: sent separately as {own_id}" in run(site, "status", id)
     page = requests.get(f"{site.console_url}/notifications/{id}", timeout=60).text
     assert f">{own_id}</a>" in page
+
+
+@pytest.mark.parametrize("by", ["id", "batch", "batch with ids"])
+def test_cancelling_an_email_stops_its_separate_copy(site, people, tmp_path, by):
+    ada, mary, _ = people
+    site.sandbox.script(mary, *[Answer(smtp_stage="rcpt", smtp_reply="451 4.3.0 Try later")] * 99)
+    name, own_id = uuid4().hex, uuid4().hex if by == "batch with ids" else ""
+    (file := tmp_path / "rows.csv").write_text(
+        "id,channel,recipient,cc,subject,body,header.X-Order\n"  # only SMTP carries a header
+        f"{own_id},email,{ada},{mary},Invoice,Wrong,7\n"
+    )
+    run(site, "send", "--file", str(file), "--name", name, "--yes")
+    site.until_sent(id := own_id or f"{name}:2")
+    site.cli("cancel", *([id] if by == "id" else ["--batch", name]), "--yes")
+
+    copy_id = separate_id(id, hash_recipient("email", mary))
+    (row,) = eventually(lambda: site.store.get(copy_id), "the copy's dead letter")
+    assert row.letter.reason == "cancelled"
 
 
 @pytest.mark.parametrize("obstacle", ["suppressed", "refused"])

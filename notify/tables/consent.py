@@ -10,7 +10,7 @@ _WORD: Final = re.compile(r"[a-z]+")
 _MEDIUM: Final = r"(?:e ?mails?|sms|texts?|whats ?app|newsletters?|marketing|promotions)"
 _OPT_OUT: Final = re.compile(
     r"\b(?:unsub(?:scribed?|scribes|scription)?|opt(?:ed)? ?outs?|dnc|suppressed|blacklisted"
-    rf"|(?:do ?not|don ?t) ?(?:contact|call|mail|send|message|{_MEDIUM})|no (?:marketing|contact)"
+    rf"|(?:do ?not|don ?t) ?(?:contact|call|mail|send|message|{_MEDIUM})|no (?:contact|{_MEDIUM})"
     r"|abgemeldet|abbestellt|werbesperre|desabonnee?s?|desinscrite?s?|afgemeld|uitgeschreven)\b"
 )
 _OPT_IN: Final = re.compile(
@@ -20,6 +20,7 @@ _OPT_IN: Final = re.compile(
     r"|(?:marketing|marketing contact|newsletter|subscriber|subscription) status"
     r"|\w*einwilligung|zustimmung|consentement|consentimi?ento|consenso|toestemming)\b"
     r"|^(?:(?:e ?mail|sms) )?(?:marketing|newsletter)$"
+    r"|^(?:marketing|newsletter) (?:e ?mails|messages|enabled|abonniert)$|^(?:gdpr|dsgvo)$"
 )
 # Such a column has a link, or says when or how somebody agreed. The time of an opt-out is one.
 _LINK: Final = re.compile(r"\b(?:url|link|token|page)$")

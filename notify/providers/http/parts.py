@@ -1,9 +1,16 @@
 """Measures the parts of a chat's own JSON, such as Slack's blocks, against their limits. Pure."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
+from urllib.parse import urlsplit
 
-from notify.config.profiles import PartLimit, Profile
+from notify.config.profiles import PartLimit, Profile, shipped
+
+CHATS_WITH_PARTS: Final = {
+    **dict.fromkeys(("hooks.slack.com", "hooks.slack-gov.com"), "slack"),
+    **dict.fromkeys(("discord.com", "discordapp.com"), "discord"),
+    "qyapi.weixin.qq.com": "wecom",
+}
 
 
 def parts_problem(data: Any, profile: Profile) -> str | None:
@@ -17,6 +24,14 @@ def parts_problem(data: Any, profile: Profile) -> str | None:
         for place, size, unit in sizes:
             if size > limit.max:
                 return f"{place} has {size} {unit}; {profile.name} takes {limit.max}"
+    return None
+
+
+def known_chats_problem(url: str, data: Any) -> str | None:
+    """Like ``parts_problem``, by the URL, because a general provider can post to a chat too."""
+    name = CHATS_WITH_PARTS.get(urlsplit(url).hostname or "")
+    if name and any(each.holds(url) for each in shipped(name).match):
+        return parts_problem(data, shipped(name))
     return None
 
 

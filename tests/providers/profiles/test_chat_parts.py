@@ -4,9 +4,12 @@ import pytest
 from slack_sdk.errors import SlackObjectFormationError
 from slack_sdk.models.blocks import Block
 
+from notify.config.profiles import shipped
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from notify.providers.http.content import check_fits
+from notify.providers.http.parts import CHATS_WITH_PARTS
+from notify.providers.webhooks.chats import OPEN_CHATS
 from tests.support.providers.contracts import contract, settings_of
 
 pytestmark = pytest.mark.unit
@@ -82,3 +85,13 @@ DIVIDER = {"type": "divider"}
 )
 def test_the_error_names_the_part_and_its_limit(name, data, expected):
     assert problem(name, data) == expected
+
+
+def test_a_general_provider_has_the_limits_of_the_chat_that_it_posts_to():
+    plain, data = settings_of("plain", contract("plain")), {"blocks": [DIVIDER] * 51}
+    hook = Notification(channel="webhook", recipient="https://example.com/hook", data=data)
+    check_fits([plain], hook)
+    with pytest.raises(InvalidNotification, match="slack takes 50"):
+        check_fits([plain], hook.evolve(recipient="https://hooks.slack.com/services/T/B/x"))
+    profiles = (each for each in map(shipped, OPEN_CHATS) if each.text.parts)
+    assert {match.host: each.name for each in profiles for match in each.match} == CHATS_WITH_PARTS

@@ -126,5 +126,5 @@ def _only_open(named: Collection[AnsweredStep]) -> AnsweredStep | None:
 
 
 def _had_ended(plan: SequencePlan | None, at: datetime) -> bool:
-    ending = plan and (plan.acknowledged or plan.cancelled)
+    ending = (plan.acknowledged or plan.cancelled) if plan else None
     return ending is not None and ending.at < at

@@ -1,6 +1,7 @@
 """What an SMS through its tenant's own account costs, beside one through a shared provider."""
 
 import secrets
+import tomllib
 from collections import defaultdict
 from typing import Final
 
@@ -12,20 +13,12 @@ from benching.stage import Stage
 from benching.values import Aim, Findings, Run
 from benching.work import ids, publish_all, text
 from notify import load_settings
+from notify.drills.site import to_toml
 from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.tenants import Tenants
 
 _TENANTS: Final = (3000, 30)
-# It comes second in both files, so that each worker has two providers to choose from.
-_PROVIDER: Final = """
-[[providers]]
-name = "clinics"
-type = "profile"
-profile = "generic-http"
-values = { url = "${NOTIFY_SANDBOX_HTTP}/sms" }
-limits = { rate = "100000/s", concurrency = 1000 }
-"""
-_LISTS: Final = 'tenant_values = ["sender"]\ntenant_secrets = ["token"]\n'
+_LISTS: Final = {"tenant_values": ["sender"], "tenant_secrets": ["token"]}
 
 
 def run(stage: Stage) -> Findings:
@@ -61,8 +54,11 @@ def _measure(stage: Stage, tenants: int) -> list[Run]:
 def _site(stage: Stage, name: str, tenants: int) -> Ours:
     site, has_accounts = stage.ours(concurrency=stage.sizes.concurrencies[0]), name == "accounts"
     site.environ |= {"NOTIFY_REDIS_PREFIX": name, "NOTIFY_ENCRYPTION_KEY": secrets.token_hex(32)}
-    with site.config.joinpath("channels/sms.toml").open("a", encoding="utf-8") as file:
-        file.write(_PROVIDER + _LISTS * has_accounts)
+    if has_accounts:
+        path = site.config / "channels/sms.toml"
+        channel = tomllib.loads(path.read_text(encoding="utf-8"))
+        channel["providers"].append(channel["providers"][0] | {"name": "clinics"} | _LISTS)
+        path.write_text(to_toml(channel), encoding="utf-8")
     settings = load_settings(environ=site.environ)
     with Tenants(settings) as stored, Accounts(settings) as accounts:
         for number in range(tenants):

@@ -520,6 +520,8 @@ class ResponseSpec(Strict):
 
     def after(self, own: "ResponseSpec") -> "ResponseSpec":
         """A copy in which the keys set in ``own`` win, and the codes of ``own`` come first."""
+        if not own.model_fields_set:
+            return self
         changed = {name: getattr(own, name) for name in own.model_fields_set}
         return self.model_copy(update={**changed, "codes": (*own.codes, *self.codes)})
 

@@ -9,6 +9,8 @@ from typing import Final
 ACCOUNT_CHANNELS: Final = ("sms", "whatsapp", "email")
 FAILURES_IN_A_ROW: Final = 3
 """So many failures without a success make an account ``failing``. One denial does too."""
+MOST_OPEN: Final = 4096
+"""So many accounts of a channel are kept in a worker's memory, at about 6 kB each."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

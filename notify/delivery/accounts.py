@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from notify.config import AnyProvider, ProfileProvider
-from notify.core.accounts import FAILURES_IN_A_ROW, StoredAccount
+from notify.core.accounts import FAILURES_IN_A_ROW, MOST_OPEN, StoredAccount
 from notify.core.callbacks import account_failing_callback
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-MOST_OPEN: Final = 4096
-"""So many decrypted accounts are kept for each channel."""
 _HARMLESS: Final = (FailureKind.RECIPIENT, FailureKind.LIMITED, FailureKind.DEFERRED)
 
 
@@ -57,19 +55,16 @@ class TenantAccounts:
 
         Raises ``LedgerUnavailable``.
         """
-        stores, providers = self._stores, self._providers
-        tenant, health = stores.tenants.get_command(id), stores.accounts.health_command(id)
-        stores.redis.execute(tenant, health)
-        chosen = choose_accounts(envelope, tenant.reply, [*providers.values()])
+        accounts, health = self._stores.accounts.read(id)
+        providers = self._providers
+        chosen = choose_accounts(envelope, accounts, [*providers.values()])
         if isinstance(chosen, PermanentFailure):
             return chosen
         if not chosen:
             return None
         opened = {each.provider: self._open(id, each) for each in chosen}
         settings = [opened[name].settings for name in providers if name in opened]
-        return OwnAccounts(
-            stored=chosen, by_provider=opened, settings=settings, health=health.reply
-        )
+        return OwnAccounts(stored=chosen, by_provider=opened, settings=settings, health=health)
 
     def _decrypt(self, tenant: str, stored: StoredAccount) -> "OpenAccount":
         # The import is late, because it brings in libcurl.

@@ -8,7 +8,6 @@ from notify.config import AnyProvider
 from notify.core.accounts import HEALTHY, AccountHealth, StoredAccount
 from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Reason
-from notify.core.tenant import Tenant
 from notify.core.times import micros
 from notify.limits.availability import Availability, ProviderStatus
 from notify.providers.routing import counting_accounts
@@ -41,13 +40,13 @@ class OwnAccounts:
 
 
 def choose_accounts(
-    envelope: Envelope, tenant: Tenant, providers: Sequence[AnyProvider]
+    envelope: Envelope, accounts: Mapping[str, StoredAccount], providers: Sequence[AnyProvider]
 ) -> Sequence[StoredAccount] | PermanentFailure:
-    """Returns the accounts that a message must use, or why it can use no provider at all.
+    """Returns which of its tenant's accounts a message must use, or why it cannot be sent.
 
     Without any account, it uses the providers that have none.
     """
-    counting = counting_accounts(tenant, providers, envelope.notification)
+    counting = counting_accounts(accounts, providers, envelope.notification)
     known = {each.name for each in providers if each.has_accounts}
     live = [each for each in counting if not each.deleted_at]
     usable = [each for each in live if each.provider in known]
@@ -55,7 +54,7 @@ def choose_accounts(
     if usable and not pinned:
         return usable
     queued_at = micros(envelope.first_queued)
-    if pinned and (live or pinned in known or pinned in tenant.accounts):
+    if pinned and (live or pinned in known or pinned in accounts):
         same = [each for each in usable if each.provider == pinned]
         if not envelope.was_attempted:  # a replay has chosen the provider
             return same or _unsupported(f"its tenant does not send through {pinned}")

@@ -20,9 +20,9 @@ from notify.core.changes import TENANTS
 from notify.core.clock import site_now
 from notify.core.times import micros
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key, state_key
-from notify.directory.tenants import ACCOUNT_FIELD, TENANT_INDEX_FUNCTIONS, health_key
+from notify.directory.tenants import ACCOUNT_FIELD, TENANT_INDEX_FUNCTIONS, health_key, read_account
 from notify.errors import LedgerUnavailable
-from notify.redis_client.commands import Command, Script
+from notify.redis_client.commands import Command, GroupScript, Script
 from notify.redis_client.connection import Replication, SharedRedis
 
 # A provider's slow-down has ended after so many seconds: its longest pause, and the recovery.
@@ -72,6 +72,20 @@ if old.changed_at ~= new.changed_at then redis.call('HDEL', health, provider) en
 return 'ok'
 """
 )
+
+# A member's keys: the tenant and its accounts' health.
+_READ: Final = GroupScript(f"""
+return for_each_member(function(k)
+  local flat, own = redis.call('HGETALL', KEYS[k + 1]), {{}}
+  for n = 1, #flat, 2 do
+    if string.find(flat[n], '{ACCOUNT_FIELD}', 1, true) == 1 then
+      table.insert(own, flat[n])
+      table.insert(own, flat[n + 1])
+    end
+  end
+  return {{own, redis.call('HGETALL', KEYS[k + 2])}}
+end)
+""")
 
 # ARGV: the prefix, the channel, the provider, and the numbers.
 _FIND: Final = Script(
@@ -147,7 +161,7 @@ _MARK_REPORTED: Final = Script(
 
 
 class AccountStore:
-    """Stores tenants' accounts and their health in Redis. ``TenantStore`` reads the accounts.
+    """Stores tenants' accounts and their health in Redis.
 
     Thread-safe. Methods raise ``LedgerUnavailable``. A result of a send is ignored if its account
     has been stored again since.
@@ -183,11 +197,15 @@ class AccountStore:
 
     def health(self, tenant: str) -> dict[str, AccountHealth]:
         """Returns the health of a tenant's accounts by provider. Healthy ones may be missing."""
-        self._redis.execute(command := self.health_command(tenant))
-        return command.reply
+        return self.read(tenant)[1]
 
-    def health_command(self, tenant: str) -> Command[dict[str, AccountHealth]]:
-        return Command("HGETALL", self._keys(tenant)[1], parse=_read_health, read_only=True)
+    def read(self, tenant: str) -> tuple[dict[str, StoredAccount], dict[str, AccountHealth]]:
+        """Returns a tenant's ``accounts`` and their ``health``. Concurrent calls are one script."""
+        command: Command[list[list[str]]] = _READ.command(self._keys(tenant), read_only=True)
+        self._redis.execute(command)
+        fields, health = command.reply
+        accounts = map(read_account, fields[::2], fields[1::2])
+        return {each.provider: each for each in accounts}, _read_health(health) if health else {}
 
     def note_failure(
         self,
@@ -238,9 +256,9 @@ def _arguments(account: StoredAccount) -> Sequence[Any]:
     return account.provider, account.changed_at, micros(site_now())
 
 
-def _read_health(fields: dict[str, str]) -> dict[str, AccountHealth]:
+def _read_health(flat: Sequence[str]) -> dict[str, AccountHealth]:
     found = {}
-    for provider, text in fields.items():
+    for provider, text in zip(flat[::2], flat[1::2], strict=True):
         health, now = json.loads(text), micros(site_now())
         trial_at = health.get("trial_at")
         found[provider] = AccountHealth(

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache, partial
 from typing import Any, Final
 
-from notify.core.accounts import StoredAccount
+from notify.core.accounts import MOST_OPEN, StoredAccount
 from notify.core.changes import ENDPOINTS, TENANTS, WORDING
 from notify.core.pages import Page
 from notify.core.stored_values import from_known_fields
@@ -163,9 +163,7 @@ def _settings_of(tenant: Tenant) -> str:
 def _read(id: str, fields: Mapping[str, str]) -> Tenant:
     """Parses a tenant's hash. Ignores settings that only another version of Notify knows."""
     settings: dict[str, Any] = json.loads(fields.get("settings", "{}"))
-    accounts = (
-        _read_account(*each) for each in fields.items() if each[0].startswith(ACCOUNT_FIELD)
-    )
+    accounts = (read_account(*each) for each in fields.items() if each[0].startswith(ACCOUNT_FIELD))
     return Tenant(
         id=id,
         stored="settings" in fields,
@@ -175,7 +173,8 @@ def _read(id: str, fields: Mapping[str, str]) -> Tenant:
     )
 
 
-@lru_cache(256)
-def _read_account(field: str, text: str) -> StoredAccount:
+@lru_cache(MOST_OPEN)
+def read_account(field: str, text: str) -> StoredAccount:
+    """Parses a field of a tenant's hash that begins with ``ACCOUNT_FIELD``."""
     values = json.loads(text) | {"provider": field.removeprefix(ACCOUNT_FIELD)}
     return from_known_fields(StoredAccount, values | {"numbers": tuple(values.get("numbers", ()))})

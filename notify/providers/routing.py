@@ -1,6 +1,6 @@
 """Which of a channel's providers may take a notification, according to their settings."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
 from notify.config.destinations import without_standby_sandboxes
@@ -34,17 +34,20 @@ def own_accounts(
     tenant: Tenant, providers: Sequence[AnyProvider], notification: Notification
 ) -> list[StoredAccount]:
     """Returns the accounts through which a message must go. Without any, it uses the others."""
-    return [e for e in counting_accounts(tenant, providers, notification) if not e.deleted_at]
+    found = counting_accounts(tenant.accounts, providers, notification)
+    return [each for each in found if not each.deleted_at]
 
 
 def counting_accounts(
-    tenant: Tenant, providers: Sequence[AnyProvider], notification: Notification
+    accounts: Mapping[str, StoredAccount],
+    providers: Sequence[AnyProvider],
+    notification: Notification,
 ) -> list[StoredAccount]:
-    """Returns the tenant's accounts that count for a message, including the deleted ones.
+    """Returns a tenant's accounts that count for a message, including the deleted ones.
 
     One whose provider is gone counts for every message, because its lists are not known.
     """
-    found = [e for _, e in sorted(tenant.accounts.items()) if e.channel == notification.channel]
+    found = [e for _, e in sorted(accounts.items()) if e.channel == notification.channel]
     lists = [each for each in providers if each.has_accounts and each.is_dedicated] if found else ()
     if not lists:
         return found

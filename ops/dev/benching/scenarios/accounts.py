@@ -33,7 +33,8 @@ def run(stage: Stage) -> Findings:
         Aim(of=f"{own}: CPU", to=f"{shared}: CPU", most=1.25)
         for shared, own in map(_names, _TENANTS)
     ]
-    aims.append(Aim(of=f"{_names(_TENANTS[0])[1]}: Peak memory", most=120))
+    many, few = (f"{_names(each)[1]}: Peak memory" for each in _TENANTS)
+    aims.append(Aim(of=many, to=few, most=1.25))
     return Findings(runs=runs, aims=tuple(aims))
 
 

@@ -224,6 +224,24 @@ def test_a_yes_confirms_only_the_visit_at_the_clinic_that_got_it(clinics):
     assert [clinics.shop.sequence(each).state for each in visits] == ["acknowledged", "running"]
 
 
+def test_a_denied_account_is_reported_once_and_its_run_is_sent_after_the_correction(clinics):
+    clinic, other, patient = Clinic(clinics), Clinic(clinics), new_patient()
+    clinics.people.put(patient[1:], sms=patient)
+    tenants = clinics.shop.tenants
+    values = tenants.account(clinic.id, "clinics").values
+    tenants.set_account(clinic.id, "clinics", values=values, secrets={"auth_token": "revoked"})
+    run = clinics.shop.send_to(patient[1:], clinics.reminder, {"code": "7"}, tenant=clinic.id)
+    eventually(lambda: events(clinics, "account.failing", tenant=clinic.id), "the event")
+    assert tenants.account(clinic.id, "clinics").state == "failing"
+    assert other.send(patient).state == "sent"
+
+    tenants.set_account(clinic.id, "clinics", values=values, secrets={"auth_token": clinic.token})
+    eventually(lambda: clinics.shop.status(run.id).result == "reached", "the retry")
+    assert {*senders(clinics, patient)} == {clinic.number, other.number}
+    (event,) = events(clinics, "account.failing", tenant=clinic.id)
+    assert (event["provider"], event["reason"]) == ("clinics", "provider_denied")
+
+
 def post_as_meta(url, number, patient, text):
     message = {"id": uuid4().hex, "from": patient[1:], "type": "text", "text": {"body": text}}
     message["timestamp"] = str(time.time())

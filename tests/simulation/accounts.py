@@ -163,7 +163,7 @@ class AccountHistory:
     def _take(self, step):
         """A user's step needs a Redis that is up and restored, and Redis keeps what it changes."""
         world = self.world
-        while world.redis.is_failing or self.stores.ledger.restore.check():
+        while world.redis.is_failing or world.sql.is_locked or self.stores.ledger.restore.check():
             world.wake_archiver(at_once=True)
             world.scheduler.run(seconds=1)
         step()
@@ -177,6 +177,8 @@ class AccountHistory:
         for _ in range(dice.choice([1, 1, 4])):
             id, tenant = f"m{len(self.model.wanted)}", dice.choice([*_TENANTS, *_TENANTS, None])
             number, priority = dice.choice([*_PEOPLE.values()]), dice.choice(["normal", "urgent"])
+            if tenant is None:  # By design, such an urgent one does not wait for a restore.
+                priority = "normal"
             self.model.wanted[id] = Wanted(tenant, number, self.world.now)
             self.world.note(f"requesting {id} for {tenant} to {number}, {priority}")
             fields = {"tenant": tenant, "priority": priority, "recipient": number}
@@ -244,10 +246,11 @@ class AccountHistory:
         self.model.stops.add((number, tenant))
 
     def erase(self):
-        """The person signs up again, and their STOPs remain."""
-        id = self.dice.choice([*_PEOPLE])
+        """Erases somebody for whom a message waits. They sign up again, and their STOPs remain."""
+        self.send()
+        last = [*self.model.wanted.values()][-1]
+        id = next(id for id, number in _PEOPLE.items() if number == last.number)
         self.world.note(f"erases {id}")
-        self.world.scheduler.run(until=lambda: not self.world.sql.is_locked)
         self._people.erase(id)
         for each in self.model.wanted.values():
             if each.number == _PEOPLE[id]:

@@ -139,7 +139,7 @@ class TenantStore:
         return self._write(id, by, "")
 
     def _write(self, id: str, by: str, settings: str, *expected: str) -> bool:
-        endpoints, wording = (f"{self._prefix}:{family}{id}" for family in (ENDPOINTS, WORDING))
+        endpoints, wording = f"{self._prefix}:{ENDPOINTS}{id}", f"{self._prefix}:{WORDING}{id}"
         health = health_key(self._prefix, id)
         keys = log_key(self._prefix), self._key(id), endpoints, health, wording
         written = _WRITE.command(keys, (self._prefix, id, by, settings, *expected), bool)

@@ -60,7 +60,7 @@ class WordingStore:
         self, tenant: str, template: str, language: str, texts: Mapping[str, str], *, by: str
     ) -> None:
         """Replaces one language's texts; without any, it deletes them. Raises ``NotFound``."""
-        own = (f"{self._prefix}:{family}{tenant}" for family in (TENANTS, WORDING))
+        own = f"{self._prefix}:{TENANTS}{tenant}", f"{self._prefix}:{WORDING}{tenant}"
         arguments = by, template, language, json.dumps(dict(texts)) if texts else ""
         written = _WRITE.command((log_key(self._prefix), *own), arguments, str)
         self._replication.confirm(self._prefix, written)

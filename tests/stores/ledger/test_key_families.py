@@ -9,6 +9,7 @@ import pytest
 
 from notify.config import BreakerSettings, LimitSettings, RedisSettings, load_settings
 from notify.config.limits import ThrottleSettings, Window
+from notify.core.accounts import StoredAccount
 from notify.core.broadcasts import FanOutProgress
 from notify.core.endpoints import StoredEndpoint
 from notify.core.message import Envelope
@@ -18,6 +19,7 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.replies import Reply
 from notify.core.sequences import PlannedStep, SequencePlan
 from notify.core.tenant import Tenant
+from notify.directory.accounts import AccountStore
 from notify.directory.endpoints import EndpointStore
 from notify.directory.erasures import ErasedAddresses
 from notify.directory.people import PersonStore, PersonUpdate
@@ -25,6 +27,7 @@ from notify.directory.suppressions import SuppressionList
 from notify.directory.tenant_search import TenantSearch
 from notify.directory.tenants import TenantStore
 from notify.directory.topics import TopicStore
+from notify.directory.wording import WordingStore
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Ledger
 from notify.ledger.admissions import Admissions, IdUse
@@ -37,6 +40,7 @@ from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
 from notify.stores.archivers import ArchiverNote, ArchiverNotes
 from notify.stores.backups import BackupTime
+from notify.stores.batch_contents import BatchContents
 from notify.stores.exporter_polls import ExporterPolls
 from notify.stores.inbox_deletions import InboxDeletions
 from notify.stores.key_uses import KeyUses
@@ -85,6 +89,9 @@ def stores(driver, redis_url):
             people=PersonStore(redis, prefix=prefix),
             erasures=ErasedAddresses(redis, prefix=prefix),
             tenants=TenantStore(redis, prefix=prefix),
+            wording=WordingStore(redis, prefix=prefix),
+            accounts=AccountStore(redis, prefix=prefix),
+            batch_contents=BatchContents(redis, prefix=prefix),
             tenant_search=TenantSearch(redis, prefix=prefix),
             endpoints=EndpointStore(redis, prefix=prefix),
             retry_copies=RetryCopies(redis, prefix=prefix),
@@ -177,6 +184,11 @@ def fill_every_family(stores, driver):
     stores.schedules.remove("gone")
     stores.erasures.mark([OWNER], people=[OWNER])
     stores.tenants.put(Tenant(id=OWNER), by="ada")
+    stores.wording.put(OWNER, "visit", "en", {"reminder": "Soon"}, by="ada")
+    account = StoredAccount(provider="own", channel="sms", sealed="x", numbers=("1",), changed_at=1)
+    stores.accounts.write(OWNER, None, account, by="ada")
+    stores.accounts.note_slow_down(OWNER, account)
+    stores.batch_contents.keep(OWNER, ["a page"])
     stores.endpoints.write(None, endpoint(OWNER), by="ada")
     delivery = Notification(channel="webhook", recipient=endpoint(OWNER).address, body="x")
     stores.retry_copies.add(Envelope(notification=delivery, first_queued=now), 600)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from notify.config import AnyProvider, Settings
-from notify.config.purposes import without_accounts, without_standby
+from notify.config.purposes import without_standby
 from notify.core.times import utc
 from notify.doctor.checks import Finding, critical, note, unless_fine, warning
 from notify.limits import Limits, ProviderAccount, ProviderState
@@ -38,8 +38,9 @@ def check_channel(
     reasons = [_out_of_use(provider, state) for provider, state in providers]
     down = {each.name for each, reason in zip(configured, reasons, strict=True) if reason}
     stranded = without_standby(channel, configured, down)
-    shared = {each.name for each in without_accounts(configured)}
-    stranded |= down if shared <= down else down - shared  # an account has no shared standby
+    if all(why for each, why in zip(configured, reasons, strict=True) if not each.has_accounts):
+        stranded |= down
+    stranded |= {each.name for each in configured if each.has_accounts}  # they have no standby
     for (provider, state), reason in zip(providers, reasons, strict=True):
         name, condition = f"{channel} {provider.name}", conditions[provider.name]
         is_last = bool(reason) and (channel == "push" or provider.name in stranded)

@@ -17,23 +17,24 @@ from notify.drills.site import to_toml
 from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.tenants import Tenants
 
-_TENANTS: Final = (3000, 30)
+_MANY, _FEW = 3000, 30
 _LISTS: Final = {"tenant_values": ["sender"], "tenant_secrets": ["token"]}
 
 
 def run(stage: Stage) -> Findings:
     runs: dict[str, tuple[Run, ...]] = defaultdict(tuple)
+    # The short form has fewer, because storing them would take most of its time.
+    counts = min(_MANY, stage.sizes.shared // 8), _FEW
     for number in range(1, stage.sizes.rounds + 1):
-        for tenants in _TENANTS:
+        for tenants in counts:
             stage.reset()
             for name, result in zip(_names(tenants), _measure(stage, tenants), strict=True):
                 runs[name] += (result,)
                 say(f"  {number}  {name:<34} {shown(result)}")
     aims = [
-        Aim(of=f"{own}: CPU", to=f"{shared}: CPU", most=1.25)
-        for shared, own in map(_names, _TENANTS)
+        Aim(of=f"{own}: CPU", to=f"{shared}: CPU", most=1.25) for shared, own in map(_names, counts)
     ]
-    many, few = (f"{_names(each)[1]}: Peak memory" for each in _TENANTS)
+    many, few = (f"{_names(each)[1]}: Peak memory" for each in counts)
     aims.append(Aim(of=many, to=few, most=1.25))
     return Findings(runs=runs, aims=tuple(aims))
 

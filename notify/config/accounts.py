@@ -99,6 +99,8 @@ def _check_table(key: str, given: object, listed: Sequence[str], longest: int) -
         if text != text.strip() or not one_line.isprintable():
             problem = "must have no control characters, and no spaces at its ends"
             raise InvalidNotification(f"{key}.{name}", problem)
+        if text in (".", ".."):  # In a URL, it would lead to another path.
+            raise InvalidNotification(f"{key}.{name}", "must be more than dots")
 
 
 def number_names(provider: AnyProvider) -> tuple[str, ...]:

@@ -60,6 +60,7 @@ def test_a_provider_with_accounts_needs_the_key_and_a_name_of_its_own(site):
         (GOOD, None, "secrets.auth_token"),
         (GOOD | {"account": "SKone"}, TOKEN, "values.account"),
         (GOOD | {"api": "https://example.com"}, TOKEN, "values.api"),
+        (GOOD | {"account": ".."}, TOKEN, "values.account"),
         (GOOD | {"sender": 15005550101}, TOKEN, "values.sender"),
         (GOOD | {"sender": "1 (500) 555-0000"}, TOKEN, "values.sender"),
         (GOOD | {"sender": number_of("c2")[1:]}, TOKEN, "values.sender"),

@@ -54,6 +54,12 @@ def check_account(provider: ProfileProvider, account: AccountValues) -> None:
     _check_table("secrets", account.secrets, provider.tenant_secrets, MAX_SECRET)
     if problem := next(_problems(bind(provider, account)), None):
         raise InvalidNotification(*problem)
+    for name, text in account.values.items():
+        # A file gets a warning for a tolerated mistake, but nobody would see an account's.
+        if advice := provider.profile.values[name].problem(text):
+            raise InvalidNotification(f"values.{name}", _FILE_KEY.sub(r"\1", advice))
+        if text in account.secrets.values():
+            raise InvalidNotification(f"values.{name}", "is one of the secrets, and would be shown")
     if not (account.values or account.secrets):
         listed = provider.tenant_values or provider.tenant_secrets
         key = "values" if provider.tenant_values else "secrets"

@@ -97,6 +97,11 @@ def in_e164(text: str, region: str | None = None) -> str:
     return _read(text, region)[0]
 
 
+def has_country_code(digits: str) -> bool:
+    """Whether these digits are a valid number if a plus is put before them."""
+    return _kind_with_plus(digits) != "unknown"
+
+
 def _read(text: str, region: str | None) -> tuple[str, "PhoneNumber"]:
     digits = phone_digits(text)
     if digits.startswith("+521"):  # Mexico's plan has dropped the 1, but replies still have it.

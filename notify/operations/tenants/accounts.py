@@ -19,9 +19,11 @@ from notify.core.times import instant, micros
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable, NotFound, UsageError
 from notify.operations.editor import DirectoryEditor
 from notify.providers.routing import own_accounts
+from notify.recipients.phones import has_country_code
 from notify.stores import Stores
 
 _PAGE: Final = 250
+_LONGEST_SHORT_CODE: Final = 8
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -189,6 +191,8 @@ class Accounts(DirectoryEditor):
             field = "secrets" if own.secrets else "values"
             raise InvalidNotification(field, error.problems[0]) from None
         numbers = numbers_in(provider, own.values)
+        if "sender" in numbers and "+" not in own.values["sender"]:
+            _require_country_code(provider, numbers["sender"])
         for other in self._settings.channel(channel).providers:
             taken = numbers_in(other, getattr(other, "values", {})).values()
             for name in (name for name, key in numbers.items() if key in taken):
@@ -248,6 +252,15 @@ class Accounts(DirectoryEditor):
         providers = (e for own in self._settings.channels.values() for e in own.providers)
         known = ", ".join(each.name for each in providers if each.has_accounts) or "none"
         return f"there is no such provider with tenant_values or tenant_secrets; known: {known}"
+
+
+def _require_country_code(provider: ProfileProvider, digits: str) -> None:
+    """Refuses a national number if replies name the international one, which would not find it."""
+    replies = provider.profile.replies
+    needs_one = replies and replies.numbers == "international" and len(digits) > _LONGEST_SHORT_CODE
+    if needs_one and not has_country_code(digits):
+        problem = "must begin with + and its country code, or no reply would find its tenant"
+        raise InvalidNotification("values.sender", problem)
 
 
 def _without_secrets(bound: ProfileProvider) -> ProfileProvider:

@@ -60,6 +60,8 @@ def test_a_provider_with_accounts_needs_the_key_and_a_name_of_its_own(site):
         (GOOD, None, "secrets.auth_token"),
         (GOOD | {"account": "SKone"}, TOKEN, "values.account"),
         (GOOD | {"api": "https://example.com"}, TOKEN, "values.api"),
+        (GOOD | {"sender": "(202) 555-0101"}, TOKEN, "values.sender"),
+        (GOOD | {"sender": "020 7946 0101"}, TOKEN, "values.sender"),
         (GOOD | {"account": "0123456789abcdef" * 2}, TOKEN, "values.account"),
         (GOOD | {"account": "+15005550101"}, TOKEN, "values.account"),
         (GOOD | {"account": TOKEN["auth_token"]}, TOKEN, "values.account"),
@@ -81,6 +83,14 @@ def test_a_bad_account_names_the_value_and_stores_nothing(site, values, secrets,
     assert raised.value.field == field
     assert "unter2" not in str(raised.value)
     assert site.accounts.list("c1") == []
+
+
+@pytest.mark.parametrize("sender", ["+999123456789", "12025550101", "00442079460101", "89887"])
+def test_an_international_number_or_a_short_code_is_accepted(site, sender):
+    site.start(CLINICS)
+    site.tenants.put("c1")
+    site.accounts.set("c1", "clinics", values=GOOD | {"sender": sender}, secrets=TOKEN)
+    assert owner(site, sender) == "c1"
 
 
 def test_an_account_needs_its_tenant_and_a_provider_with_accounts(site):

@@ -108,7 +108,7 @@ def run_up(
         if (source / CALLBACKS_FILE).exists():
             with private_file(config / CALLBACKS_FILE) as copy:
                 copy.write((source / CALLBACKS_FILE).read_bytes())
-        settings = load_settings(config, environ)
+        settings = load_settings(config, _with_a_key(environ))
         if loss := provision.declare_all(settings):
             announce(f"warning: {loss}")
         with Stores(settings) as stores:
@@ -186,7 +186,7 @@ def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
         source = (config / MAIN_FILE).readlink().parent
     with Sandbox() as sandbox:
         environ = environment(_NOT_STARTED, sandbox, config.parent, _NAME)
-        settings = load_before_adding_callback(source, environ, _APPLICATION)
+        settings = load_before_adding_callback(source, _with_a_key(environ), _APPLICATION)
     if settings.problems:
         raise ConfigError(settings.problems)
     if settings.redis.cluster_url and not servers_from_environment():
@@ -202,6 +202,12 @@ def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
     for problem in check_templates(settings.templates) if settings.templates.is_dir() else ():
         announce(f"warning: {problem}")
     return source
+
+
+def _with_a_key(environ: dict[str, str]) -> dict[str, str]:
+    """Adds a stand-in for the encryption key that the sample application brings later."""
+    key = secrets.token_urlsafe(32)
+    return environ | {"NOTIFY_ENCRYPTION_KEY": key, "NOTIFY_ENCRYPTION_KEY_FILE": ""}
 
 
 def _namespace(directory: Path) -> str:

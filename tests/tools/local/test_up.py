@@ -78,6 +78,17 @@ def test_an_invalid_configuration_is_reported_before_anything_starts(file, tmp_p
     assert not Path("var").exists()
 
 
+def test_tenants_accounts_need_no_key_of_the_site(tmp_path, monkeypatch):
+    shutil.copytree(ROOT / "config", tmp_path / "config")
+    guide = (ROOT / "ops/guides/tenant-accounts.md").read_text()
+    with (tmp_path / "config/channels/sms.toml").open("a") as file:
+        file.write(guide.partition("```text")[2].partition("```")[0])
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    with pytest.raises(SystemExit, match=r"^configuration: config$"):
+        run_up(Path("var/up"), sys.exit)
+
+
 def test_the_cluster_of_a_production_configuration_is_not_used(tmp_path, monkeypatch):
     shutil.copytree(ROOT / "config", tmp_path / "config")
     (tmp_path / "config/notify.toml").write_text('[redis]\ncluster_url = "redis://127.0.0.1:1"')

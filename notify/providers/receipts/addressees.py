@@ -81,8 +81,11 @@ def addressee_of(
         return Addressee(provider, scope.tenant, account=scope.tenant, is_foreign=foreign)
     at_url = providers_at_url(settings, scope.channel, provider.name)
     at_url = [provider, *at_url[1:]]
-    if named := next((each for each in at_url if not each.has_accounts and is_named(each)), None):
+    named = next((each for each in at_url if not each.has_accounts and is_named(each)), None)
+    # A tenant's number may be in the messaging service of a shared provider.
+    if named and ("sender" in named.values or "sender" not in spec.receiver):
         return Addressee(named)
+    provider = named or provider
     foreign = is_foreign(provider, settings.channel(scope.channel).providers)
     unknown = Addressee(provider, "" if provider.has_accounts else None, is_foreign=foreign)
     has_accounts = any(each.has_accounts for each in at_url)
@@ -97,6 +100,8 @@ def addressee_of(
         return Addressee(provider, unknown.tenant, numbers, numbers[0])
     if owner:
         return Addressee(*owner, account=numbers[0])
+    if named:
+        return Addressee(named)
     foreign |= provider.has_accounts and not forwards_unknown(provider)
     return unknown._replace(account=numbers[0], is_foreign=foreign)
 

@@ -1,18 +1,25 @@
 """The settings of a provider with accounts, and storing, restoring and deleting an account."""
 
+from functools import partial
+
 import pytest
 from sqlalchemy import select
 
 from notify.archive.schema import CONSENT_CHANGES
 from notify.config.accounts import number_key
+from notify.config.receipts import ReceiptScope
 from notify.errors import InvalidNotification, LedgerUnavailable, NotFound
 from notify.operations.restore import restore
+from notify.providers.receipts.replies import read_reply
+from notify.stores.reply_owners import find_owner
 from tests.delivery.accounts.site import (
     CLINICS,
     ONLY_NUMBER,
     OWN,
+    PATIENT,
     PLATFORM,
     SHARED,
+    SHARED_LOGIN,
     number_of,
     provider,
 )
@@ -113,6 +120,20 @@ def test_secrets_are_kept_unless_given_and_are_never_shown_or_stored_in_clear(si
     stored = site.stores.tenants.get("c1").account("clinics")
     assert site.settings.encryption.open_account(stored.sealed).secrets == TOKEN
     assert "hunter2" not in f"{shown} {[*site.stores.changes]}"
+
+
+def test_a_number_in_the_platforms_messaging_service_keeps_its_replies(site):
+    shared = 'vendor_account = "one"\nvalues.messaging_service = "MGall"'
+    site.start(provider("platform", SHARED_LOGIN, shared), provider("numbers", ONLY_NUMBER, shared))
+    site.tenants.put("c1")
+    site.accounts.set("c1", "numbers", values={"sender": GOOD["sender"]})
+    find = partial(find_owner, site.stores, "sms")
+    for at in site.settings.channel("sms").providers:
+        for to, expected in (GOOD["sender"], ("numbers", "c1")), (PLATFORM, ("platform", None)):
+            event = {"From": PATIENT, "To": to, "MessagingServiceSid": "MGall", "Body": "STOP"}
+            scope = ReceiptScope("sms", at.name)
+            (stop,) = read_reply(event, at, scope, site.settings, site.now(), find)
+            assert (stop.provider, stop.tenant) == expected
 
 
 def test_a_number_has_one_account_until_that_gives_it_up(site):

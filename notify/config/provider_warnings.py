@@ -102,6 +102,10 @@ def _share_of(sandbox: AnyProvider, channel: str, providers: Sequence[AnyProvide
         scope += f" ({describe_lists(sandbox)})"
     elif any(each.is_dedicated for each in providers):
         scope += " without a dedicated provider"
+    if sandbox.has_accounts:
+        return f"the messages{scope} of the tenants that have an account there"
+    if any(each.has_accounts for each in providers):
+        scope += " that uses no tenant's account"
     if channel in ("push", "webhook") or sandbox.weight:
         return f"its share of the messages{scope}"
     if sandbox.countries and sandbox is not providers[0]:

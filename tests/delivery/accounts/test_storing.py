@@ -7,6 +7,7 @@ from sqlalchemy import select
 
 from notify.archive.schema import CONSENT_CHANGES
 from notify.config.accounts import number_key
+from notify.config.provider_warnings import sandbox_warnings
 from notify.config.receipts import ReceiptScope
 from notify.errors import InvalidNotification, LedgerUnavailable, NotFound
 from notify.operations.restore import restore
@@ -193,3 +194,12 @@ def test_encrypting_again_lets_the_old_key_go(site):
     (site.directory / "notify.toml").write_text("")
     site.start(CLINICS)
     assert site.accounts.get("c1", "clinics") == stored
+
+
+def test_the_warning_of_a_sandbox_says_whose_messages_it_gets(site):
+    sandbox = 'type = "profile"\nprofile = "generic-http"\nvalues.url = "http://127.0.0.1:8025/sms"'
+    shared, own = (f'[[providers]]\nname = "{name}"\n{sandbox}\n' for name in ("all", "own"))
+    assert not site.load(shared, f'{own}tenant_values = ["sender"]\n', CLINICS)
+    of_shared, of_own = sandbox_warnings(site.settings, {})
+    assert "every message that uses no tenant's account" in of_shared
+    assert "the messages of the tenants that have an account there" in of_own

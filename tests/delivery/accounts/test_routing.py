@@ -203,6 +203,15 @@ def test_an_unknown_outcome_is_resent_only_with_the_same_values(site, change, se
     assert senders or site.stores.ledger.record(message.notification.id).state == "unknown"
 
 
+def test_a_denied_replay_through_a_chosen_provider_is_sent_after_a_correction(site):
+    site.start(SHARED, CLINICS)
+    right = site.onboard("c1").values
+    site.accounts.set("c1", "clinics", values={**right, "account": "ACmistyped"})
+    site.deliver(site.queue("c1").evolve(generation=2, provider="clinics"))
+    site.onboard("c1")
+    assert (site.retry(), site.senders) == ("sent", [ONE])
+
+
 def test_what_the_platform_may_have_sent_is_not_resent_through_a_new_account(site):
     site.start(RESENDS, CLINICS + KEYS, SHARED + KEYS)
     site.tenants.put("c1")

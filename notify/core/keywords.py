@@ -31,6 +31,12 @@ _COURTESY_IN_ANSWERS: Final = (
     *("GRACIAS", "MUCHAS GRACIAS", "POR FAVOR", "HOLA", "GRAZIE", "PER FAVORE", "CIAO"),
     *("OBRIGADO", "OBRIGADA", "BEDANKT", "DANK JE", "DANK U", "GRAAG"),
 )
+_RESERVATIONS: Final = frozenset(
+    (
+        *("NO", "NOT", "CANNOT", "BUT", "MAYBE", "PROBABLY", "LATE", "LATER", "TOMORROW"),
+        *("CANCEL", "RESCHEDULE", "CHANGE", "WRONG", "NEIN", "NON", "VIELLEICHT"),
+    )
+)
 _QUESTION_MARKS: Final = "?¿？؟⁇⁈⁉‽"
 _FROWN: Final = re.compile(r":'?-?\(")
 _APPROVING: Final = "👍👌✅✔☑🙏🙂😊☺😀😃❤♥"
@@ -92,11 +98,15 @@ def is_answer(text: str, words: Collection[str]) -> bool:
     forms = [keyword_form(text)]
     # A dash may also begin a reservation, so only a name counts after it.
     if (start := _SIGNATURE.search(text)) and (
-        start[0][0].isalpha() or text[start.end() :].istitle()
+        start[0][0].isalpha() or _is_name(text[start.end() :])
     ):
         forms.append(keyword_form(text[: start.start()]))
     known = {*words, *_COURTESY, *_COURTESY_IN_ANSWERS}
     return any(each in words for form in forms for each in _phrases(form, known))
+
+
+def _is_name(text: str) -> bool:
+    return text.istitle() and _RESERVATIONS.isdisjoint(keyword_form(text).split())
 
 
 def _casts_doubt(character: str) -> bool:

@@ -146,6 +146,7 @@ DOUBTFUL = (
         "Thanks 👍",
     ),
     *("Yes but I can't come", "Yes — but I can't come", "Ja, aber später", "Oui et non"),
+    *("Yes—Cancel", "Yes -- Maybe", "Yes — Not Coming"),
 )
 
 

@@ -187,6 +187,7 @@ class Client:
 
         Raises ``NotFound`` if the sequence never started or has expired, and ``TooLate`` if it was
         cancelled. With ``missing_ok``, it returns None in those cases. It is safe to repeat.
+        If only its label was cancelled, it succeeds, and the state stays ``cancelled``.
         """
         try:
             found = self._call("POST", f"{_path(id, 'sequences')}/acknowledge")

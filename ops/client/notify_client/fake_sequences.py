@@ -28,6 +28,7 @@ class FakeSequences:
     ) -> None:
         self.started: dict[str, dict[str, Any]] = {}
         self._statuses: dict[str, dict[str, Any]] = {}
+        self._cancelled_by_label: set[str] = set()
         self._application = application
         self._site = site
         self._full_id = full_id
@@ -40,7 +41,7 @@ class FakeSequences:
         if status is None:
             raise NotFound("There is no sequence with this id", type="not-found")
         if method == "DELETE":
-            status["state"] = "cancelled"
+            self._cancel(status["id"])
             return None
         if method == "POST":
             self._acknowledge(status)
@@ -51,11 +52,16 @@ class FakeSequences:
             labels = {key: str(each) for key, each in (new.get("labels") or {}).items()}
             if labels.get(name) == value and self._statuses[id]["state"] == "running":
                 self._statuses[id]["state"] = "cancelled"
+                self._cancelled_by_label.add(id)
 
     def erase(self, person: str) -> None:
         for id, new in self.started.items():
             if new["person"] == person:
-                self._statuses[id]["state"] = "cancelled"
+                self._cancel(id)
+
+    def _cancel(self, id: str) -> None:
+        self._statuses[id]["state"] = "cancelled"
+        self._cancelled_by_label.discard(id)
 
     def _start(self, new: dict[str, Any]) -> dict[str, Any]:
         id = self._full_id(new["id"])
@@ -79,11 +85,12 @@ class FakeSequences:
         return self._statuses[id]
 
     def _acknowledge(self, status: dict[str, Any]) -> None:
-        if status["state"] == "cancelled":
+        is_cancelled = status["state"] == "cancelled"
+        if is_cancelled and status["id"] not in self._cancelled_by_label:
             raise TooLate("The sequence was cancelled", type="sequence-cancelled")
         now, by = datetime.now(UTC).isoformat(), f"API key {self._application}"
         status.setdefault("acknowledged", {"at": now, "how": "api", "by": by})
-        status["state"] = "acknowledged"
+        status["state"] = "cancelled" if is_cancelled else "acknowledged"
 
 
 def _content(new: Mapping[str, Any]) -> dict[str, Any]:

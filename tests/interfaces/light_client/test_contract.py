@@ -308,7 +308,9 @@ def test_a_label_or_an_erasure_cancels_a_sequence(client, id):
     client.cancel_labelled("visit", visit)
     client.erase_person(id)
     assert [client.sequence(each).state for each in ids] == ["cancelled", "cancelled", "running"]
-    assert [client.acknowledge(each, missing_ok=True) for each in ids[:2]] == [None, None]
+    by_label = client.acknowledge(ids[0])  # which can be lifted
+    assert (by_label.state, by_label.acknowledged.how) == ("cancelled", "api")
+    assert client.acknowledge(ids[1], missing_ok=True) is None
 
 
 def test_a_slash_in_a_tenants_id_reaches_no_other_route(client, tenant, hook):

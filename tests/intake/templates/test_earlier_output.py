@@ -23,6 +23,7 @@ def rendered(template, values):
     for fields in output.values():
         for name in ("link", "provider_template", "provider_variables", "provider_language"):
             assert fields.pop(name) is None  # That release had no such field.
+        assert fields.pop("unfit_texts") == ()
     return output
 
 

@@ -245,7 +245,7 @@ def resend(
 @by_option
 @pass_context
 def encrypt_again(context: Context) -> None:
-    """Encrypt every endpoint and every tenant's account with the current key.
+    """Encrypt endpoints and accounts with the current key.
 
     Run it after a rotation of encryption.key_file.
     """

@@ -22,7 +22,7 @@ WITHOUT_COMMANDS = [
     MANUAL.with_name("tutorial.md"),
     *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
     *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "second-tries.md")),
-    *map(MANUAL.with_name, ("tenant-accounts.md", "tenant-texts.md")),
+    MANUAL.with_name("tenant-texts.md"),
 ]
 PAGES = [*ALL, *GUIDES]
 

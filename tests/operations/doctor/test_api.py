@@ -7,6 +7,7 @@ import pytest
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
+from notify.config.web import LOGIN_IS_MISSING
 from notify.doctor.api import check_addresses, check_keys
 
 
@@ -15,11 +16,16 @@ from notify.doctor.api import check_addresses, check_keys
     [
         ({}, {}, ""),
         ({}, {"api": "/run/notify.sock"}, ""),
-        ({"console": {"listen": "[::1]:8461"}}, {}, ""),
+        ({"console": {"listen": "[::1]:8461", "login": "none"}}, {}, ""),
+        ({}, {"console": "/run/c"}, f"the console is closed: console.login {LOGIN_IS_MISSING}"),
         ({"api": {"listen": "0.0.0.0:80"}}, {}, "api: other hosts reach 0.0.0.0:80 without TLS"),
         ({}, {"api": "[::]:80"}, "api: other hosts reach [::]:80 without TLS"),
         ({"api": {"listen": "/run/a"}}, {"api": "127.0.0.1:8460"}, "api.listen: is not used"),
-        ({}, {"api": "/run/a", "console": "127.0.0.1:8461"}, 'console.login: is "none"'),
+        (
+            {"console": {"login": "none"}},
+            {"api": "/run/a", "console": "127.0.0.1:8461"},
+            'console.login: is "none"',
+        ),
     ],
 )
 def test_addresses(configured: dict[str, Any], held: dict[str, str], expected: str) -> None:

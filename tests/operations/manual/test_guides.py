@@ -89,7 +89,8 @@ def shell(
 @pytest.mark.redis
 @pytest.mark.parametrize(
     "page",
-    [page for page in GUIDES if page not in WITHOUT_COMMANDS],
+    # tests/delivery/accounts follows that guide, with a mock of its vendor.
+    [page for page in GUIDES if page not in WITHOUT_COMMANDS and page.stem != "tenant-accounts"],
     ids=lambda path: path.stem,
 )
 def test_commands_and_programs_run(

@@ -81,7 +81,7 @@ def test_a_cut_spares_words_links_and_escapes(name, content, end):
 def test_the_text_in_a_chats_own_json_is_measured(name, card):
     provider, url = settings_of(name, contract(name)), contract(name)["notification"]["recipient"]
     longest = "a" * provider.size_limit
-    for data in card(longest), card(7), [longest * 2], {"embeds": longest * 2}:
+    for data in card(longest), card(7), [longest * 2], {"poll": longest * 2}:
         check_fits([provider], hook(url, data=data))
     with pytest.raises(InvalidNotification, match=f"data: .* {name} takes"):
         check_fits([provider], hook(url, data=card(f"{longest}a")))

@@ -44,7 +44,7 @@ RUN groupadd --gid 10001 notify && \
     cp -R /opt/notify/share/config /etc/notify-all-channels && \
     mv /etc/notify-all-channels/channels/optional/*.toml /etc/notify-all-channels/channels/
 
-# ops/guides/platforms.md explains these. /proc/1/fd/2 is the container's log.
+# ops/guides/containers.md explains these. /proc/1/fd/2 is the container's log.
 ENV PATH=/opt/notify/bin:$PATH \
     GLIBC_TUNABLES=glibc.malloc.arena_max=2:glibc.malloc.tcache_count=0 \
     NOTIFY_API_LISTEN=[::]:8460 \

@@ -1,4 +1,4 @@
-# ops/guides/kubernetes.md explains how to install the chart.
+# ops/guides/containers.md explains how to install the chart.
 
 # Build it from ops/container/Dockerfile, and push it to your registry.
 image:

@@ -273,7 +273,7 @@ def limits_page() -> Iterator[str]:
     yield (
         "These limits are fixed. Message sizes, SMS segments, rates and retention periods are"
         " [configurable](configuration.md),\nand HTTP requests have [their own limits]"
-        "(../guides/http-api.md#limits)."
+        "(../guides/sending.md#limits)."
     )
     for title, limits in _limits().items():
         yield f"## {title}"

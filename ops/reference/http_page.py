@@ -16,7 +16,7 @@ def http_page(document: Part) -> Iterator[str]:
     yield "# HTTP routes and fields"
     yield (
         "Send the key as `Authorization: Bearer KEY`, and a body as JSON. [The guide]"
-        "(../guides/http-api.md) explains keys,\nretries and errors. The"
+        "(../guides/sending.md) explains keys,\nretries and errors. The"
         " [OpenAPI description](../openapi.json) also has each route's errors."
     )
     sections: dict[str, list[str]] = {}

@@ -37,7 +37,7 @@ def js_client_page() -> Iterator[str]:
     yield (
         "This page describes what servers import from the npm package `notify-client`;"
         " [its guide](../guides/js-client.md) has examples.\n"
-        "[The inbox element](../guides/inbox-element.md#reference) describes"
+        "[The inbox element](../guides/inbox.md#reference) describes"
         " `notify-client/element` and `notify-client/browser`."
     )
     yield (

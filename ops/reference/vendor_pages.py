@@ -87,7 +87,7 @@ def _page(profile: Profile) -> Iterator[str]:
             " [fault](../../../config/providers/README.md#faults)\ncounts for the circuit breaker."
         )
         if profile.receipts:
-            second_try = " except for a [second try](../../guides/second-tries.md),"
+            second_try = " except for a [second try](../../guides/providers.md#second-tries),"
             yield (
                 "Outcomes apply to responses. A receipt causes no retry,"
                 f"{second_try if has_phone_numbers(channel) else ''} but can"
@@ -118,7 +118,7 @@ def _sizes(profile: Profile) -> Iterator[str]:
     if profile.text.parts:
         yield "The parts of its JSON are checked against their own limits too."
     if has_segments(profile.channels[0]) and (profile.answers.segments or profile.answers.parts):
-        yield f"[Usage]({_GUIDES}/usage.md) counts the segments that the vendor reports."
+        yield f"[Usage]({_GUIDES}/status.md#usage) counts the segments that the vendor reports."
 
 
 def _choices(form: Form) -> Iterator[str]:
@@ -140,7 +140,8 @@ def _receipts(profile: Profile) -> Iterator[str]:
         then = "Notify then passes the receipt URL with each message."
     elif spec.format == "sns":
         then = f"Then {enter} as a subscription of an SNS topic, and set `receipts_topics`."
-    yield f"For the status `delivered`, [enable receipts]({_GUIDES}/receipts.md).\n{then}"
+    receipts = f"{_GUIDES}/callbacks.md#enable-receipts"
+    yield f"For the status `delivered`, [enable receipts]({receipts}).\n{then}"
     if spec.secret:
         yield f"Their signatures are verified if `secrets.{spec.secret}_file` is set."
     if profile.replies:

@@ -20,9 +20,7 @@ VENDORS = sorted(REFERENCE.glob("vendors/*.md"))
 WITHOUT_COMMANDS = [
     MANUAL,
     MANUAL.with_name("tutorial.md"),
-    *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
-    *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "second-tries.md")),
-    MANUAL.with_name("tenant-texts.md"),
+    *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "tenant-texts.md")),
 ]
 PAGES = [*ALL, *GUIDES]
 

@@ -1,4 +1,4 @@
-"""The limits on each route's body. ops/guides/http-api.md states them for callers."""
+"""The limits on each route's body. ops/guides/sending.md states the main ones."""
 
 from typing import Final
 

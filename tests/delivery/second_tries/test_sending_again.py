@@ -1,7 +1,4 @@
-"""Everything that sends again, after everything that may have changed.
-
-``TABLE`` is the one in ``ops/guides/resend.md``.
-"""
+"""Everything that sends again, after everything that may have changed."""
 
 import json
 import re

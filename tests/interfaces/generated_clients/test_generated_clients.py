@@ -46,7 +46,7 @@ def run(tmp_path_factory, servers):
 
 
 def generate(run, language, folder):
-    blocks = [text for _, text in fenced(ROOT / "ops/guides/http-api.md", "text")]
+    blocks = [text for _, text in fenced(ROOT / "ops/guides/sending.md", "text")]
     (command,) = (each for each in blocks if f" -g {language} " in each)
     shutil.copy(ROOT / "ops/openapi.json", folder)
     run("java", "-jar", GENERATOR, *shlex.split(command.replace("\\\n", ""))[1:], cwd=folder)

@@ -27,7 +27,7 @@ pytestmark = [
         not os.environ.get("NOTIFY_FRAMEWORKS"), reason="needs ops/test --frameworks"
     ),
 ]
-GUIDE = ROOT / "ops/guides/inbox-element.md"
+GUIDE = ROOT / "ops/guides/inbox.md"
 
 
 @pytest.fixture(scope="module")

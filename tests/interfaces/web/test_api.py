@@ -638,7 +638,7 @@ def test_a_generated_client_works(
 
 
 def test_the_requests_of_the_guide_work(shop: Application) -> None:
-    guide = (ROOT / "ops/guides/http-api.md").read_text(encoding="utf-8")
+    guide = (ROOT / "ops/guides/sending.md").read_text(encoding="utf-8")
     script = "".join(re.findall(r"^```sh\n(.*?)^```", guide, flags=re.M | re.S))
     script = script.replace("http://127.0.0.1:8460", shop.url).replace("2030-", f"{NEXT_YEAR}-")
     script = 'curl() { command curl --silent --fail-with-body "$@"; }\n' + script

@@ -211,14 +211,14 @@ def test_the_guides_commands_install_it_without_replay_or_ingress(cluster, tmp_p
     (tmp_path / "ops").symlink_to(ROOT / "ops")
     (tmp_path / "config").symlink_to(ROOT / "config")
     (tmp_path / "notify.env").write_text("NOTIFY_REDIS_URL=redis://redis.internal/0\n")
-    for command in commands(ROOT / "ops/guides/kubernetes.md", "Install"):
+    for command in commands(ROOT / "ops/guides/containers.md", "Install on Kubernetes"):
         if not command.line.startswith("docker "):
             cluster.run("sh", "-c", command.line, cwd=tmp_path)
     assert cluster.pods("notify").keys() == PROCESSES | {"prepare", "backup"}
     assert cluster.get("ingresses,servicemonitors", "notify") == {}
 
-    for section in ("API keys and console users", "Restore the schedules"):
-        for command in commands(ROOT / "ops/guides/kubernetes.md", section):
+    for section in ("Keys and users on Kubernetes", "Restore on Kubernetes"):
+        for command in commands(ROOT / "ops/guides/containers.md", section):
             cluster.run("bash", "-o", "pipefail", "-c", command.line, cwd=tmp_path, PATH=PATH)
     access = cluster.get("secrets", "notify")["notify-access"]
     assert access["data"].keys() == {"api-keys.toml", "console-users.toml"}

@@ -59,7 +59,7 @@ def shell(
         providers[page.stem] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("workflows", "conditions", "tenants", "topics", "whatsapp", "sequences"):
+    if page.stem in ("workflows", "conditions", "tenants", "people", "whatsapp", "sequences"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":
@@ -125,7 +125,7 @@ def test_each_part_of_the_configuration_is_valid(page: Path, tmp_path: Path) -> 
     blocks = fenced(page, "toml")
     if page in VENDORS:
         # The first block is a blank form. The examples assume that receipts are enabled.
-        blocks[0] = fenced(MANUAL.with_name("receipts.md"), "toml")[0]
+        blocks[0] = fenced(MANUAL.with_name("callbacks.md"), "toml")[0]
     for name, text in blocks:
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text, encoding="utf-8")

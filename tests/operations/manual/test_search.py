@@ -31,10 +31,10 @@ def url():
     [
         ("quiet hours", "guides/workflows"),
         ("smtp relay", "guides/smtp"),
-        ("resend", "guides/resend"),
+        ("resend", "guides/status"),
         ("whatsapp", "guides/whatsapp"),
-        ("usage", "guides/usage"),
-        ("dead letters", "guides/dead-letters"),
+        ("usage", "guides/status"),
+        ("dead letters", "guides/status"),
         ("digest", "guides/workflows"),
         # Guides that only mention a term do not hide the page about it.
         ("twilio", "reference/vendors/twilio"),

@@ -26,8 +26,8 @@ from tests.support.web.nginx import documented_proxy
 from tests.support.web.page_checks import DESK, PHONE, check_page
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
-GUIDE = MANUAL.with_name("inbox-element.md")
-FILES = dict(fenced(MANUAL.with_name("inbox.md"), "html") + fenced(GUIDE, "js"))
+GUIDE = MANUAL.with_name("inbox.md")
+FILES = dict(fenced(GUIDE, "html") + fenced(GUIDE, "js"))
 FILES |= dict(fenced(GUIDE, "css"))
 MARKUP = '<img src=x onerror="document.title = 1">'
 PUBLIC_KEY = urlsafe_b64encode(bytes([4, *range(191, 255)])).decode().rstrip("=")

@@ -74,6 +74,9 @@ def find(
     Up to five of the sequences that it finds are shown as timelines.
     A pasted text such as "Ann Lee <ann@example.com>" works too. Recipients are masked. The exit
     code is 1 if nothing is found, and 2 if the text is also not understood.
+
+    In JSON, unrecorded has the matches without a record, such as what waits for its send_at, and
+    gaps says which lists are cut. A schedule's due_at is its next occurrence for this recipient.
     """
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:

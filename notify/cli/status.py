@@ -42,6 +42,9 @@ def status(command: click.Context, context: Context, id: str, reveal: bool, as_j
     The id may lack its application's prefix. If several applications use it, list them; if nothing
     is recorded yet, show the queues in which it may wait. The exit code is then 1. The id
     of a sequence shows its timeline.
+
+    In JSON, may_have_arrived is true if an attempt got no response, run_timeline has a run's
+    timeline, and same_id lists the other applications' notifications with this id.
     """
     stores = context.stores
     with Schedules(context.settings) as schedules:

@@ -12,7 +12,7 @@ from notify.core.archive_meta import LAST_CHANGE, WAITED_FOR
 from notify.directory.restore.archive_identity import has_history
 from notify.stores.archivers import LIVE_FOR, ArchiverNote, ArchiverRoll
 
-ADVICE: Final = "give every host the same archive.url (notify runbook archives-differ)"
+ADVICE: Final = "give every host the same archive.url (notify runbook hosts-disagree)"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

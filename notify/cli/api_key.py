@@ -88,8 +88,9 @@ def api_key() -> None:
 @click.option(
     "--required-email",
     is_flag=True,
-    help="Send its emails to people who have unsubscribed too, except for newsletters."
-    " SMTP always does.",
+    help="Send its emails to people who have unsubscribed too, except for newsletters: those"
+    " with an optional category, the priority bulk, List-Unsubscribe, List-Id, or the Precedence"
+    " bulk, list or junk. SMTP always does.",
 )
 @click.option(
     "--required-email-always",

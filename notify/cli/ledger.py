@@ -35,7 +35,7 @@ def move(context: Context, to: str, yes: bool) -> None:
 
     Both directions need redis.cluster_url. Stop the workers and the archivers first; applications
     can go on publishing. If the command is interrupted, nothing is sent until you repeat it, in
-    either direction. "notify runbook move-the-ledger" has the steps.
+    either direction. "notify runbook maintenance" has the steps.
     """
     copied = 0
 

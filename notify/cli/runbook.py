@@ -15,7 +15,7 @@ def runbook(name: str | None) -> None:
 
     NAME is a runbook (redis-down), an alert (NotifyRedisDown), a doctor check (redis-answers) or a
     failure reason (provider_denied). Without NAME, the command lists the runbooks and the most
-    common questions; README is the full index. It works even while the configuration is invalid and
+    common questions; README is the index. It works even while the configuration is invalid and
     the servers are down.
     """
     path = find_runbook(name or INDEX)
@@ -28,6 +28,7 @@ def runbook(name: str | None) -> None:
         # The index's first section comes last, so that it stays on the screen.
         text = "\n" + text.split("\n## ")[1]
     # A terminal cannot follow a link, so it gets the command.
-    text = re.sub(r"\[([\w-]+)\]\(\1\.md\)", r"`notify runbook \1`", text)
+    text = re.sub(r"\[([\w-]+)\]\(\1\.md(#[\w-]+)?\)", r"`notify runbook \1`", text)
+    text = re.sub(r"\[([^\]]+)\]\(#[\w-]+\)", r"\1", text)
     text = re.sub(r"\[([^\]]+)\]\(([\w-]+)\.md(#[\w-]+)?\)", r"\1 (`notify runbook \2`)", text)
     echo(text.rstrip())

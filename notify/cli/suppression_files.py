@@ -94,6 +94,10 @@ def import_(
     with a name such as "email" or "phone"; --column chooses any other. A row adds a cause, and
     lifts none, so an import can be repeated. The scope "all" also stops login codes and password
     resets; the dry run says for how many.
+
+    The columns "channel", "reason", "source", "by" and "scope" are optional. With a "tenant", an
+    opt-out stops only that tenant's messages. The files of "notify suppression export" can be
+    imported as they are.
     """
     region, stored = context.settings.texts.default_region, context.stores.suppressions
     with open_table(context, path, import_columns(channel), reading) as table:

@@ -139,7 +139,7 @@ ALL_CHECKS: Final = (
     # Configuration.
     Check(
         "config-valid",
-        "worker-does-not-start",
+        "process-down",
         "no process starts (or only that channel stops), and a reload is rejected",
     ),
     Check(
@@ -149,29 +149,31 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "config-old",
-        "deploy",
+        "maintenance",
         "the configuration still works, but has keys that the reference does not explain",
     ),
-    Check("data-converted", "deploy", "their unfinished batches and some queued messages wait"),
-    Check("config-new", "deploy", "the new version's changes to that file are not in effect"),
+    Check(
+        "data-converted", "maintenance", "their unfinished batches and some queued messages wait"
+    ),
+    Check("config-new", "maintenance", "the new version's changes to that file are not in effect"),
     Check(
         "providers-real",
-        "add-a-provider",
+        "provider-down",
         "notifications sent to a provider on this machine reach nobody",
     ),
     Check(
         "providers-rate",
-        "add-a-provider",
+        "provider-down",
         "urgent SMS can expire in the vendor's queue, behind a campaign",
     ),
-    Check("allowlist", "go-live", "notifications to all other recipients are skipped"),
-    Check("flood-limit", "capped", "an application in a loop can flood a recipient"),
-    Check("metrics-shown", "go-live", "no alert fires when something breaks"),
-    Check("logs-level", "go-live", "at DEBUG, libraries may log the content that they send"),
+    Check("allowlist", "not-delivered", "notifications to all other recipients are skipped"),
+    Check("flood-limit", "provider-down", "an application in a loop can flood a recipient"),
+    Check("metrics-shown", "set-up-alerts", "no alert fires when something breaks"),
+    Check("logs-level", "maintenance", "at DEBUG, libraries may log the content that they send"),
     # This machine.
     Check(
         "libcurl",
-        "add-a-provider",
+        "provider-down",
         "notifications for a provider that uses HTTP/2 fail, or get unknown outcomes needlessly",
     ),
     Check(
@@ -180,10 +182,10 @@ ALL_CHECKS: Final = (
         "other users of this machine can read passwords or change notifications",
     ),
     Check("time-zones", "schedules", "local times are wrong where a zone's rules have changed"),
-    Check("audit-log", "go-live", "nobody can tell who has sent or changed something"),
+    Check("audit-log", "maintenance", "nobody can tell who has sent or changed something"),
     Check(
         "open-files",
-        "worker-does-not-start",
+        "process-down",
         "a worker that runs out of file descriptors can neither send nor report the error",
     ),
     Check(
@@ -194,7 +196,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "units",
-        "worker-does-not-start",
+        "process-down",
         "a stopped unit does no work, and a disabled unit does not start after a reboot",
         causes=(
             "config-valid",
@@ -223,7 +225,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "rabbitmq-version",
-        "upgrade-rabbitmq",
+        "maintenance",
         "Notify is tested with 3.10 to 4.3; other versions may treat quorum queues differently",
     ),
     Check(
@@ -233,39 +235,39 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "rabbitmq-policies",
-        "rabbitmq-policies",
+        "queue-missing",
         "such a policy drops or rejects messages without Notify's knowledge",
     ),
     Check(
         "rabbitmq-alarms",
-        "broker-alarm",
+        "broker-down",
         "during an alarm, RabbitMQ blocks all publishers",
         causes=("disk",),
     ),
     Check(
         "rabbitmq-room",
-        "broker-alarm",
+        "broker-down",
         "at its limit, RabbitMQ blocks all publishers",
         causes=("rabbitmq-alarms",),
     ),
     Check(
         "rabbitmq-feature-flags",
-        "upgrade-rabbitmq",
+        "maintenance",
         "the next upgrade of RabbitMQ refuses to start with stable feature flags disabled",
     ),
     Check(
         "rabbitmq-permissions",
-        "rabbitmq-policies",
+        "queue-missing",
         "a process that lacks a permission stops at its first use; one with too many is a risk",
     ),
     Check(
         "rabbitmq-consumer-timeout",
-        "rabbitmq-policies",
+        "queue-missing",
         "RabbitMQ closes the channel of a consumer that holds a message for longer",
     ),
     Check(
         "rabbitmq-members",
-        "rabbitmq-node-was-killed",
+        "broker-down",
         "a queue without a majority of its members neither accepts nor delivers messages",
         causes=("rabbitmq-queues",),
     ),
@@ -288,18 +290,18 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "clock-rabbitmq",
-        "clock-skew",
+        "hosts-disagree",
         "times in reports, expiry and schedules differ between machines",
     ),
     Check(
         "rabbitmq-cluster",
-        "go-live",
+        "maintenance",
         "with fewer than three nodes the loss of one stops everything",
     ),
     Check("rabbitmq-login", "rotate-a-secret", "the password of guest is publicly known"),
     Check(
         "rabbitmq-tls",
-        "go-live",
+        "maintenance",
         "recipients and content could be read or intercepted on the network",
     ),
     # Redis.
@@ -320,24 +322,24 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "redis-persistence",
-        "redis-persistence",
+        "redis-down",
         "a Redis restart would lose the ledger and the schedules",
         causes=("disk",),
     ),
     Check("redis-memory", "redis-memory", "at its limit, Redis rejects claims and nothing is sent"),
     Check(
         "redis-replicas",
-        "redis-persistence",
+        "redis-down",
         "unreplicated claims are lost in a failover, which can cause duplicates",
     ),
     Check(
         "ledger-shards",
-        "shard-down",
+        "redis-down",
         "while a shard of the ledger is down, its share of the notifications waits",
     ),
     Check(
         "redis-records",
-        "archiver-late",
+        "archive-away",
         "sent notifications cannot be found by recipient yet, and never if their records are"
         " dropped",
         causes=("archive-writes", "archive-schema", "rabbitmq-consumers", "archive-answers"),
@@ -348,7 +350,7 @@ ALL_CHECKS: Final = (
         "ledger entries were lost, so some notifications may have been sent twice",
         causes=("redis-eviction", "restore-hold"),
     ),
-    Check("clock-redis", "clock-skew", "leases and schedules are timed by this clock"),
+    Check("clock-redis", "hosts-disagree", "leases and schedules are timed by this clock"),
     Check(
         "redis-login",
         "rotate-a-secret",
@@ -362,7 +364,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "workers-paused",
-        "worker-paused",
+        "provider-down",
         "notifications wait in the queue; the worker resumes automatically when the cause is fixed",
         causes=(
             *_REDIS_REFUSES,
@@ -395,7 +397,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "archive-backlog",
-        "archiver-late",
+        "archive-away",
         "recent dead letters are not in the archive yet, and they use RabbitMQ's disk",
         causes=("archive-writes", "archive-schema", "rabbitmq-consumers", "archive-answers"),
     ),
@@ -444,7 +446,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "consent-backlog",
-        "archiver-late",
+        "archive-away",
         "these changes would be lost with Redis, and they use its memory",
         causes=("archive-answers", "archive-writes", "archive-schema", "archive-same", "units"),
     ),
@@ -453,21 +455,21 @@ ALL_CHECKS: Final = (
         "not-delivered",
         "the runs of these tenants send no email, unless they name another sender",
     ),
-    Check("endpoints-key", "encryption-key", "deliveries to these endpoints become dead letters"),
-    Check("accounts", "encryption-key", "the messages of these tenants wait, and then fail"),
+    Check("endpoints-key", "rotate-a-secret", "deliveries to these endpoints become dead letters"),
+    Check("accounts", "rotate-a-secret", "the messages of these tenants wait, and then fail"),
     Check(
         "archive-same",
-        "archives-differ",
+        "hosts-disagree",
         "records, dead letters and inbox items that one process stores are missing for the others",
     ),
     Check(
         "archive-shared",
-        "move-to-postgresql",
+        "maintenance",
         "a SQLite archive is local to this host, so other hosts do not share its data",
     ),
     Check(
         "archive-retention",
-        "go-live",
+        "maintenance",
         "personal data is kept indefinitely, and the database keeps growing",
     ),
     Check(
@@ -491,7 +493,7 @@ ALL_CHECKS: Final = (
         "lost schedules do not fire until they are restored from the backup copy",
         causes=("redis-eviction", "restore-hold", "redis-keys-lost"),
     ),
-    Check("schedules-ahead", "clock-skew", "a schedule fires nothing before its position"),
+    Check("schedules-ahead", "hosts-disagree", "a schedule fires nothing before its position"),
     Check("schedules-quarantined", "schedules", "quarantined schedules do not fire"),
     # The exporter.
     Check(
@@ -514,11 +516,11 @@ ALL_CHECKS: Final = (
             "rabbitmq-topology",
         ),
     ),
-    Check("api-keys", "api-key-expires", "every request with an expired key is refused"),
-    Check("smtp-certificate", "smtp-refusals", "programs that check it cannot submit email"),
+    Check("api-keys", "rotate-a-secret", "every request with an expired key is refused"),
+    Check("smtp-certificate", "api-errors", "programs that check it cannot submit email"),
     Check(
         "api-exposed",
-        "go-live",
+        "maintenance",
         "others on the network can read keys, passwords and recipients, or act as an operator",
     ),
 )

@@ -70,7 +70,7 @@ _MAIN: Final[Mapping[str, Any]] = {
     "redis": {"timeout": "2s"},
     "log": {"level": "INFO", "format": "json"},
 }
-# What "Three hosts" in ops/runbooks/deploy.md sets besides addresses; all else is as shipped.
+# What "Three hosts" in ops/guides/scaling.md sets besides addresses; all else is as shipped.
 THREE_HOSTS: Final[Mapping[str, Any]] = {"redis": {"replicas": 1}}
 # Short, so that a killed worker's claims expire soon.
 _SEND: Final[Mapping[str, Any]] = {"deadline": "3s", "retention": "1h"}

@@ -238,7 +238,7 @@ def _advise_without_letter(story: Story) -> Advice | None:
         return _nothing(_CLOSED[ERASED])
     if story.awaits_letter:
         text = "it can be replayed once it is a dead letter. If none appears, tell an operator"
-        return Advice(text, runbook="archiver-late")
+        return Advice(text, runbook="archive-away")
     if state is State.CANCELLED:
         return _no_action(_SEND_ANEW)
     if state is State.SKIPPED and story.has_failed:

@@ -48,7 +48,7 @@ def explain_for(
     """Explains a reason as ``explain`` does, in words that fit the kind of notification."""
     general = explain(reason, cause, channel)
     if kind in PARENT_KINDS and reason == Reason.WORKER_DIED:
-        return Explanation("our worker stopped while evaluating it", "nothing", "process-restarts")
+        return Explanation("our worker stopped while evaluating it", "nothing", "process-down")
     if kind is not Kind.DELIVERY:
         return general
     means, advice, runbook = general

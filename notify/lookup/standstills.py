@@ -88,7 +88,7 @@ class Standstills:
             return None
         if reason := self._stores.ledger.pauses([queue]).get(queue):
             text = f"the workers of its queue {queue} are paused ({reason}): fix that cause"
-            return Advice(text, "notify doctor", "worker-paused")
+            return Advice(text, "notify doctor", "provider-down")
         text = f"no worker consumes its queue {queue}: start or restart the worker"
         return Advice(text, "notify doctor", "process-down")
 

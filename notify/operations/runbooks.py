@@ -6,12 +6,14 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Final
 
+from notify.core.outcomes import Reason
 from notify.errors import NotFound
+from notify.providers.explanations import explain
 
 INDEX: Final = "README"
 _PACKAGE: Final = Path(__file__).parents[1]
-# A row of the index: alerts, checks or reasons first, and their runbook last.
-_ROW: Final = re.compile(r"^\| (`[^|]+)\|.*\(([\w-]+)\.md\) \|$", re.MULTILINE)
+# A row of a runbook's opening table: alerts and checks first, and their section last.
+_ROW: Final = re.compile(r"^\| (`[^|]+)\| \[.+\]\(#([\w-]+)\) \|$", re.MULTILINE)
 
 
 def runbook_paths() -> dict[str, Path]:
@@ -24,6 +26,16 @@ def runbook_paths() -> dict[str, Path]:
     return {}
 
 
+def sections_by_name(path: Path) -> dict[str, str]:
+    """Returns the anchor of the section for each alert and check that this runbook covers."""
+    opening = path.read_text(encoding="utf-8").partition("\n## ")[0]
+    return {
+        name: anchor
+        for cell, anchor in _ROW.findall(opening)
+        for name in re.findall(r"`([^`]+)`", cell)
+    }
+
+
 def find_runbook(name: str) -> Path:
     """Returns the runbook of this name, or the one for this alert, doctor's check or reason.
 
@@ -32,12 +44,10 @@ def find_runbook(name: str) -> Path:
     paths = runbook_paths()
     if not paths:
         raise NotFound("the runbooks are missing from this installation")
-    known = {
-        alias.lower(): paths[runbook]
-        for cell, runbook in _ROW.findall(paths[INDEX].read_text(encoding="utf-8"))
-        for alias in re.findall(r"`([^`]+)`", cell)
-        if runbook in paths
-    } | {runbook.lower(): path for runbook, path in paths.items()}
+    reasons = {str(reason): explain(reason).runbook for reason in Reason}
+    known = {reason: paths[runbook] for reason, runbook in reasons.items() if runbook in paths}
+    known |= {each.lower(): path for path in paths.values() for each in sections_by_name(path)}
+    known |= {runbook.lower(): path for runbook, path in paths.items()}
     wanted = name.lower().removesuffix(".md")
     if wanted in known:
         return known[wanted]

@@ -127,8 +127,7 @@ _ASK_FIRST: Final = (
 )
 _PROVIDER_DOWN: Final = "provider-down"
 _NOT_DELIVERED: Final = "not-delivered"
-_UNKNOWN_OUTCOMES: Final = "unknown-outcomes"
-_UNEXPECTED: Final = "dead-letters"
+_DEAD_LETTERS: Final = "dead-letters"
 
 EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CONNECTION_FAILED: Explanation(
@@ -207,20 +206,20 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CONNECTION_LOST: Explanation(
         "the connection broke after sending, or the response was unclear, so it may have arrived",
         _ASK_FIRST,
-        _UNKNOWN_OUTCOMES,
+        _DEAD_LETTERS,
     ),
     Reason.DEADLINE_PASSED: Explanation(
         "the provider did not respond in time, so it may have arrived",
         _ASK_FIRST,
-        _UNKNOWN_OUTCOMES,
+        _DEAD_LETTERS,
     ),
     Reason.WORKER_DIED: Explanation(
         "our worker stopped while it was sending, so it may have arrived",
         _ASK_FIRST,
-        _UNKNOWN_OUTCOMES,
+        _DEAD_LETTERS,
     ),
     Reason.LEDGER_LOST: Explanation(
-        "our record of it was lost, so it may have arrived", _ASK_FIRST, _UNKNOWN_OUTCOMES
+        "our record of it was lost, so it may have arrived", _ASK_FIRST, _DEAD_LETTERS
     ),
     Reason.RETRIES_EXHAUSTED: Explanation(
         "every attempt failed, and no retries were left",
@@ -240,17 +239,17 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CONFLICT: Explanation(
         "its id had been used before with other content, so it was not sent",
         "send it again with a new id; the application must use each id only once",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     Reason.UNKNOWN_OUTCOME: Explanation(
         "it may have arrived, and this channel does not risk a second copy",
         _ASK_FIRST,
-        _UNKNOWN_OUTCOMES,
+        _DEAD_LETTERS,
     ),
     Reason.INTERNAL_ERROR: Explanation(
         "there was an error in Notify or in a provider's code",
         "report it with the worker's log of that time, and replay it once the error is fixed",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     Reason.SUPPRESSED: Explanation(
         "the recipient has opted out or does not exist, so nothing was sent",
@@ -265,27 +264,27 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.INVALID: Explanation(
         "it is not a valid notification; the detail names the field",
         "fix the program that published it, and send it again from there",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     Reason.UNPARSEABLE: Explanation(
         "the message is not a notification; it is kept as it was received",
         "find out who publishes to these exchanges",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     Reason.UNROUTABLE: Explanation(
         "its queue no longer existed when it came back for a retry",
         "declare the queues that notify queues diff lists as missing, then replay it",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     Reason.DELIVERY_LIMIT: Explanation(
         "workers received and requeued it too many times",
         "look for crashed workers in the log, then replay it",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     Reason.POISON: Explanation(
         "workers crashed more than once while handling it",
         "report it with the worker's log, and do not replay it until the cause is fixed",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     Reason.UNREACHABLE: Explanation(
         "the person has no usable address for the remaining steps of the workflow",
@@ -295,7 +294,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CAPPED: Explanation(
         "the cap on messages to its country or prefix was reached, or its recipient's throttle",
         "if it is not part of an attack, raise the cap or wait until it has room, then replay it",
-        "capped",
+        _PROVIDER_DOWN,
     ),
     Reason.LOST: Explanation(
         "it was lost with a server's data before it was sent",
@@ -370,7 +369,7 @@ UNRENDERABLE: Final = Explanation(
     "fix the template, check it with notify config check, then replay it. If a property of the"
     " person or the tenant is wrong, correct that instead. If the variables are wrong, the"
     " application must send it again",
-    _UNEXPECTED,
+    _DEAD_LETTERS,
 )
 UNKNOWN_CATEGORY: Final = Explanation(
     "its category is no longer configured",
@@ -382,19 +381,19 @@ _CAUSES: Final[dict[tuple[str, str], Explanation]] = {
     (Reason.CAPPED, Cause.THROTTLE): Explanation(
         "its recipient had already had as many messages as the channel's throttle allows",
         "find out why there were so many. If this one is still wanted, replay it",
-        "capped",
+        _PROVIDER_DOWN,
     ),
     (Reason.INVALID, Cause.UNKNOWN_CATEGORY): UNKNOWN_CATEGORY,
     (Reason.INVALID, Cause.CONDITION_ERROR): Explanation(
         "a condition of its workflow could not be evaluated",
         "correct the condition, or the property of the person or the tenant, then replay it",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     (Reason.INVALID, Cause.ITEMS_LOST): Explanation(
         "Redis no longer has the items of this digest",
         "run notify recover, and have the application repeat the items with their ids. A replay"
         " cannot restore them",
-        _UNEXPECTED,
+        _DEAD_LETTERS,
     ),
     (Reason.UNREACHABLE, Cause.NO_STEP_LEFT): Explanation(
         "the workflow has no step left that the run has not tried",

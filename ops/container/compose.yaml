@@ -169,7 +169,7 @@ services:
 
   rabbitmq:
     <<: *server
-    # An upgrade must not skip a required version: ops/runbooks/upgrade-rabbitmq.md.
+    # An upgrade must not skip a required version: ops/runbooks/maintenance.md.
     image: rabbitmq:4.3-management
     # RabbitMQ keeps its data under its host's name, which must therefore outlast the container.
     hostname: rabbitmq

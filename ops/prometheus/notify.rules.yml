@@ -109,7 +109,7 @@ groups:
           description: >-
             The {{ $labels.channel }} {{ $labels.priority }} workers have stopped consuming because
             Redis is unavailable or no provider of the channel can be used.
-          runbook_url: "{{ $externalURL }}/user/notify/worker-paused.md"
+          runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # Workers derive these three gauges from the providers' streaks and breakers, so they need no volume.
       - alert: NotifyProviderDown
@@ -168,7 +168,7 @@ groups:
           description: >-
             Requests to {{ $labels.channel }} providers ended without a response, so the notifications
             may have arrived. The channel's send.unknown setting decides what happens next.
-          runbook_url: "{{ $externalURL }}/user/notify/unknown-outcomes.md"
+          runbook_url: "{{ $externalURL }}/user/notify/dead-letters.md"
 
       # A country's series begins with its first capped SMS, in which increase() sees nothing.
       - alert: NotifyCapped
@@ -182,7 +182,7 @@ groups:
           description: >-
             A cap for a country or prefix is reached, by SMS pumping or by real traffic. Further SMS
             or WhatsApp messages to those numbers become dead letters, including real users' login codes.
-          runbook_url: "{{ $externalURL }}/user/notify/capped.md"
+          runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # A channel's series begins with its first capped message, too.
       - alert: NotifyCapped
@@ -196,7 +196,7 @@ groups:
           description: >-
             A recipient is sent more than the channel's throttle allows, perhaps by an application in
             a loop. The excess becomes dead letters, including messages that the recipient wants.
-          runbook_url: "{{ $externalURL }}/user/notify/capped.md"
+          runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # At least 10, and more than a twentieth of the provider's SMS, so that a large campaign's few
       # blocks raise nothing. "unless ... offset" counts a new series in full.
@@ -217,7 +217,7 @@ groups:
           description: >-
             The provider has blocked {{ $value | printf "%.0f" }} SMS in 15 minutes. They go to no other
             provider, so check whether they are an attack or real users' login codes.
-          runbook_url: "{{ $externalURL }}/user/notify/capped.md"
+          runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # A template's series begins with its first failure, in which increase() sees nothing.
       - alert: NotifyTemplateUnreadable
@@ -271,7 +271,7 @@ groups:
           description: >-
             The archiver is more than five minutes or 5,000 messages behind. Its database is slow, or
             notifications fail faster than it can store them.
-          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
+          runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
       # The archiver drains the stream every second or sooner, so any records that wait while it moves none
       # are stuck. 20,000 is a tenth of the default archive.max_backlog.
@@ -286,7 +286,7 @@ groups:
           description: >-
             Recently sent notifications cannot be found by recipient yet, and their receipts and
             callbacks are delayed. Sending continues.
-          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
+          runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
       - alert: NotifyArchiverLate
         expr: sum(increase(notify_records_dropped_total[15m])) > 0
@@ -296,7 +296,7 @@ groups:
           description: >-
             More records were waiting for the archiver than archive.max_backlog allows. Those
             notifications were sent, but cannot be found by recipient and get no receipts or callbacks.
-          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
+          runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
       # A callback is normally published within a second.
       - alert: NotifyArchiverLate
@@ -308,7 +308,7 @@ groups:
           description: >-
             An application is not told the results of its notifications. Its name is missing from
             callbacks.toml, that file has an error, or RabbitMQ does not accept the callbacks.
-          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
+          runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
       # A provider that reports only bounces can be silent for good reasons. The offset gives the
       # receipts for a sudden batch time to arrive. An interim receipt says nothing about delivery.
@@ -395,7 +395,7 @@ groups:
           description: >-
             The provider accepts messages, but reported {{ $value | printf "%.0f" }} as undelivered in
             the last hour. They have no dead letters, and only some get a second try.
-          runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
+          runbook_url: "{{ $externalURL }}/user/notify/receipts-missed.md"
 
       # At least 3, and more than a fifth. Only a second try that arrived counts, since it shows that
       # the number was reachable.
@@ -416,7 +416,7 @@ groups:
           description: >-
             In the last hour, another provider delivered {{ $value | printf "%.0f" }} urgent messages
             that {{ $labels.provider }} had reported as undelivered. They arrived late, and cost twice.
-          runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
+          runbook_url: "{{ $externalURL }}/user/notify/receipts-missed.md"
 
       # At least 3, and more than 0.3% of at least 20 messages. People complain hours after a send.
       - alert: NotifyDeliveryRates
@@ -436,7 +436,7 @@ groups:
           description: >-
             There were {{ $value | printf "%.0f" }} complaints in the last day. Mailbox providers may
             filter all of your email, and the provider may suspend the account.
-          runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
+          runbook_url: "{{ $externalURL }}/user/notify/receipts-missed.md"
 
       # Suppressed recipients and cancellations are not failures.
       - alert: NotifyDeadLetters
@@ -595,7 +595,7 @@ groups:
           description: >-
             RabbitMQ is low on {{ $labels.kind }} on {{ $labels.node }} and blocks all publishers until
             the alarm clears. Retries and dead letters cannot be published either.
-          runbook_url: "{{ $externalURL }}/user/notify/broker-alarm.md"
+          runbook_url: "{{ $externalURL }}/user/notify/broker-down.md"
 
       # This indicates a Redis or RabbitMQ problem as seen by the worker, not provider retries.
       - alert: NotifyWritesFail
@@ -607,7 +607,7 @@ groups:
           description: >-
             A worker is keeping messages whose outcome it can neither write to Redis nor publish to
             RabbitMQ. When it keeps as many as its concurrency, it sends nothing.
-          runbook_url: "{{ $externalURL }}/user/notify/writes-fail.md"
+          runbook_url: "{{ $externalURL }}/user/notify/broker-down.md"
 
       # The short window resolves the alert soon after the last failure. A heartbeat is published every
       # minute.
@@ -622,7 +622,7 @@ groups:
           description: >-
             RabbitMQ does not confirm the retries, dead letters, heartbeats and scheduled notifications
             that Notify's own processes publish. The outcome is {{ $labels.outcome }}.
-          runbook_url: "{{ $externalURL }}/user/notify/writes-fail.md"
+          runbook_url: "{{ $externalURL }}/user/notify/broker-down.md"
 
       # A message is normally held back for only milliseconds.
       - alert: NotifyDelayQueueStuck
@@ -634,7 +634,7 @@ groups:
           description: >-
             RabbitMQ cannot dead-letter messages from {{ $labels.queue }} because an exchange, binding
             or queue is missing or full. In a delay queue, these are retries that do not return.
-          runbook_url: "{{ $externalURL }}/user/notify/delay-queue-stuck.md"
+          runbook_url: "{{ $externalURL }}/user/notify/queue-missing.md"
 
       - alert: NotifyQueueMissing
         expr: max by (queue, channel, priority) (notify_queue_missing) == 1
@@ -719,7 +719,7 @@ groups:
           summary: "{{ $labels.instance }}: the clock differs from Redis's by {{ $value | humanizeDuration }}"
           description: >-
             Schedules fire by the beat's clock, and leases expire by Redis's. One of the two is wrong.
-          runbook_url: "{{ $externalURL }}/user/notify/clock-skew.md"
+          runbook_url: "{{ $externalURL }}/user/notify/hosts-disagree.md"
 
   - name: notify-api
     rules:
@@ -763,7 +763,7 @@ groups:
           description: >-
             The API rejects every request with an expired key. The alert resolves when the key is
             revoked.
-          runbook_url: "{{ $externalURL }}/user/notify/api-key-expires.md"
+          runbook_url: "{{ $externalURL }}/user/notify/rotate-a-secret.md"
 
   - name: notify-processes
     rules:
@@ -849,7 +849,7 @@ groups:
           summary: "Prometheus has no Notify targets"
           description: >-
             No target has the job "notify", so all other alerts have no data.
-          runbook_url: "{{ $externalURL }}/user/notify/nothing-scraped.md"
+          runbook_url: "{{ $externalURL }}/user/notify/set-up-alerts.md"
 
       # A single restart is normal: the watchdog stops a stuck process, and systemd restarts it.
       - alert: NotifyProcessRestarts
@@ -860,7 +860,7 @@ groups:
           description: >-
             It has restarted {{ $value }} times in 15 minutes. Its log shows whether it crashed or
             exited because it could not send.
-          runbook_url: "{{ $externalURL }}/user/notify/process-restarts.md"
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       # Either long stalls, or so many short ones that they add up.
       - alert: NotifyLoopLag
@@ -874,7 +874,7 @@ groups:
           description: >-
             Its event loop was repeatedly late by more than a second, or was late for a quarter of the
             time. All sends or requests of that loop wait meanwhile.
-          runbook_url: "{{ $externalURL }}/user/notify/loop-lag.md"
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       # A rolling deployment finishes within half an hour.
       - alert: NotifyVersionsDiffer
@@ -886,7 +886,7 @@ groups:
           description: >-
             The version, channels or retry delays differ between processes. A deployment did not reach
             all of them, or a changed configuration was not loaded everywhere.
-          runbook_url: "{{ $externalURL }}/user/notify/versions-differ.md"
+          runbook_url: "{{ $externalURL }}/user/notify/hosts-disagree.md"
 
   - name: notify-clusters
     # For a Redis Cluster or several hosts. These rules are silent on a single host.
@@ -901,7 +901,7 @@ groups:
           description: >-
             A shard of the ledger's cluster does not respond, or lacks its replicas. Its share of the
             notifications waits in delay queues, and the others are sent.
-          runbook_url: "{{ $externalURL }}/user/notify/shard-down.md"
+          runbook_url: "{{ $externalURL }}/user/notify/redis-down.md"
 
       - alert: NotifyRedisMemory
         expr: >-
@@ -944,7 +944,7 @@ groups:
           description: >-
             Each of them fires every schedule. Occurrence ids prevent duplicates, but whatever lets two
             beats hold the lock may cause other problems.
-          runbook_url: "{{ $externalURL }}/user/notify/two-leaders.md"
+          runbook_url: "{{ $externalURL }}/user/notify/hosts-disagree.md"
 
   - name: notify-inhibition
     rules:

@@ -158,8 +158,8 @@ def python_page() -> Iterator[str]:
         "This page describes the server package. Most applications use the"
         " [light client](python-client.md) instead.\n"
         "Import these names from `notify`, and `FakeClient` from `notify.testing`."
-        " [Sending](../guides/sending.md) and\n[Django, FastAPI and Celery]"
-        "(../guides/frameworks.md) show how to use them."
+        " [Sending](../guides/sending.md) and\n[Python applications]"
+        "(../guides/python.md#without-the-http-api) show how to use them."
     )
     public = [getattr(notify, name) for name in notify.__all__]
     errors = [each for each in public if inspect.isclass(each) and issubclass(each, Exception)]

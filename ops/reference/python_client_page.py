@@ -40,7 +40,7 @@ def python_client_page() -> Iterator[str]:
     yield "# Python client reference"
     yield (
         "This page describes the package `notify_client`;"
-        " [its guide](../guides/python-client.md) has examples. Import the fakes\nfrom"
+        " [its guide](../guides/python.md) has examples. Import the fakes\nfrom"
         " `notify_client.testing`. The Django backend is `notify_client.django.EmailBackend`."
     )
     yield (

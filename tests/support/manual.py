@@ -20,7 +20,7 @@ VENDORS = sorted(REFERENCE.glob("vendors/*.md"))
 WITHOUT_COMMANDS = [
     MANUAL,
     MANUAL.with_name("tutorial.md"),
-    *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "tenant-texts.md")),
+    *map(MANUAL.with_name, ("concepts.md", "outbox.md")),
 ]
 PAGES = [*ALL, *GUIDES]
 
@@ -58,12 +58,19 @@ class Command:
         return words
 
 
+def text_of(path: Path, section: str = "") -> str:
+    """A page, or its section with that heading."""
+    text = path.read_text(encoding="utf-8")
+    if not section:
+        return text
+    _, found, rest = text.partition(f"\n## {section}\n")
+    assert found, f"{path.name} has no section {section}"
+    return rest.partition("\n## ")[0]
+
+
 def commands(path: Path, section: str = "") -> Iterator[Command]:
     """Of its blocks, perhaps of one section only; those that are parts of files are left out."""
-    text = path.read_text(encoding="utf-8")
-    if section:
-        text = text.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
-    for block in _blocks(text):
+    for block in _blocks(text_of(path, section)):
         if _OF_A_FILE.match(block[0]):
             continue
         for line in block:
@@ -107,7 +114,7 @@ def _blocks(text: str) -> Iterator[list[str]]:
             block = []
 
 
-def fenced(page: Path, language: str) -> list[tuple[str, str]]:
+def fenced(page: Path, language: str, section: str = "") -> list[tuple[str, str]]:
     """The blocks in that language, each with the name of the file that it is."""
-    text = page.read_text(encoding="utf-8")
+    text = text_of(page, section)
     return re.findall(rf"^```{language} ?([^\n]*)\n(.*?)^```", text, flags=re.M | re.S)

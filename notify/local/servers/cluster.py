@@ -1,6 +1,6 @@
 """The servers of three hosts on a ``PrivateNetwork``, and a PostgreSQL beside them.
 
-The ``*_SETTINGS`` are those of "Three hosts" in ops/runbooks/deploy.md; a test keeps them equal.
+The ``*_SETTINGS`` are those of "Three hosts" in ops/guides/scaling.md; a test keeps them equal.
 """
 
 import os

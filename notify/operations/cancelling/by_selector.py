@@ -174,7 +174,7 @@ def _note_skew(skew: float, report: CancelReport) -> None:
         report.notes.append(
             f"This host's clock is {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'}"
             " Redis's, which dates the cancellation. Python's Client dates notifications by its"
-            " host's clock: see the runbook clock-skew."
+            " host's clock: see the runbook hosts-disagree."
         )
 
 

@@ -131,7 +131,7 @@ PROBLEM_TYPES: Final = {
         "sending-late",
     ),
     "broker-unavailable": ProblemType(
-        503, "RabbitMQ is not accepting messages", f"Retry later. {_SAFE}", "writes-fail"
+        503, "RabbitMQ is not accepting messages", f"Retry later. {_SAFE}", "broker-down"
     ),
     "not-declared": ProblemType(
         503,
@@ -162,7 +162,7 @@ PROBLEM_TYPES: Final = {
         504,
         "RabbitMQ did not confirm the notification in time",
         f"It may or may not be queued. {_SAFE}",
-        "writes-fail",
+        "broker-down",
     ),
 }
 _OUTAGES: Final = {

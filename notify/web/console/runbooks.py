@@ -1,6 +1,7 @@
 """The runbooks as pages, for those who have no shell."""
 
 import re
+from itertools import pairwise
 from typing import Final
 
 from fastapi import APIRouter, Request, Response
@@ -23,5 +24,10 @@ def runbook(request: Request, user: Viewer, name: str) -> Response:
     path = find_runbook(name)
     title, _, text = path.read_text(encoding="utf-8").removeprefix("# ").partition("\n")
     # This preset has tables, and escapes HTML.
-    html = MarkdownIt("js-default").render(_LINK_ELSEWHERE.sub(r"\1", text))
+    markdown = MarkdownIt("js-default")
+    tokens = markdown.parse(_LINK_ELSEWHERE.sub(r"\1", text))
+    for token, following in pairwise(tokens):
+        if token.type == "heading_open":  # Links lead to sections, by GitHub's anchors.
+            token.attrSet("id", re.sub(r"[^\w -]", "", following.content.lower()).replace(" ", "-"))
+    html = markdown.renderer.render(tokens, markdown.options, {})
     return render(request, "runbook.html", title=title, html=html, name=path.stem)

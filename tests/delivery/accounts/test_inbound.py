@@ -34,7 +34,7 @@ from tests.support.workflows.sequences_site import write_sequence
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
-TEXTS_GUIDE = GUIDE.with_name("tenant-texts.md")
+OFFER = "Offer a text"
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +49,7 @@ def clinics(servers, tmp_path_factory):
             name="visit",
             head='reply = ["YES"]',
         )
-        for name, text in (*fenced(TEXTS_GUIDE, "toml"), *fenced(TEXTS_GUIDE, "jinja")):
+        for name, text in (*fenced(GUIDE, "toml", OFFER), *fenced(GUIDE, "jinja", OFFER)):
             (path := site.config.parent / name).parent.mkdir(exist_ok=True)
             path.write_text(text)
         # The guide's key is the only one that this command makes.
@@ -80,9 +80,7 @@ def test_following_the_guide_a_stop_to_one_clinic_leaves_the_others_alone(clinic
     clinics.vendors.tokens[f"AC{token}"] = token
     environ = {"API": f"{clinics.deployment.api_url}/v1", "KEY": clinics.guides_key}
     start = 'curl() { command curl --silent --fail-with-body "$@" && echo; }\n'
-    script = start + "\n".join(
-        text for page in (GUIDE, TEXTS_GUIDE) for _, text in fenced(page, "sh")
-    )
+    script = start + "\n".join(text for _, text in fenced(GUIDE, "sh"))
     printed = subprocess.check_output(["sh", "-ec", script], env=os.environ | environ, text=True)
     _, account, texts, message, _ = map(json.loads, printed.splitlines())
     clinics.until_archived(message["id"], "sent")

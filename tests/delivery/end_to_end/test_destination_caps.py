@@ -47,7 +47,7 @@ def test_an_attack_neither_uses_the_daily_cap_nor_stops_other_countries(deploy, 
     deployment.send(real)
     eventually(lambda: len(sandbox.received()) == 4, "the SMS to Germany")
     status = deployment.cli("status", letters()[0]["id"]).stdout
-    assert "runbook capped" in status
+    assert "runbook provider-down" in status
 
     file = deployment.directory / "config" / "channels" / "sms.toml"
     file.write_text(file.read_text().replace("messages = 3", "messages = 5"))

@@ -139,7 +139,7 @@ def test_receipts_blame_the_sender(start, vendors):
 
 
 def test_a_renamed_provider_keeps_its_receipts_while_the_old_name_drains(start, vendors):
-    """Follows ``ops/runbooks/rename-a-provider.md``."""
+    """Follows "Rename a provider" in ``ops/guides/providers.md``."""
     site = start("main")
     file = site.directory / "config/channels/sms.toml"
     head, mark, table = file.read_text().partition("[[providers]]")

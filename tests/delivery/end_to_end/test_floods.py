@@ -42,7 +42,7 @@ def test_the_excess_is_archived_and_its_replay_waits_for_room(site):
     send(site, who, "sent")
     id = send(site, who, "dead")
     eventually(lambda: site.stores.dead_letters.get(id), "the dead letter")
-    assert "runbook capped" in site.deployment.cli("status", id).stdout
+    assert "runbook provider-down" in site.deployment.cli("status", id).stdout
     site.deployment.cli("dead", "replay", "--code", "flood", "--recipient", who.sms, "--yes")
     eventually(lambda: site.ledger.throttled.get(id), "the hold")
     assert len(site.accepted(who.sms)) == 1

@@ -6,7 +6,6 @@ import pytest
 from notify_client import Accepted, Client, InvalidRequest, NotAllowed, verify_callback
 
 from tests.support.deployment import ROOT
-from tests.support.manual import RUNBOOKS, fenced
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("light-client")]
@@ -51,15 +50,10 @@ def test_a_real_callback_is_verified(site):
     assert (event.id, event.state, event.labels) == (id, "sent", {"invoice": "7"})
 
 
-def test_the_runbooks_first_request_is_sent(environment, site):
-    exec(dict(fenced(RUNBOOKS / "connect-an-application.md", "python"))["first_request.py"], {})
-    site.until_sent("shop:first")
-
-
 def test_the_programs_in_the_guide_run(environment, site):
-    guide = (ROOT / "ops/guides/python-client.md").read_text(encoding="utf-8")
+    guide = (ROOT / "ops/guides/python.md").read_text(encoding="utf-8").partition("\n## Django")[0]
     programs = re.findall(r"(?ms)^```python \S+\n(.*?)^```", guide)
-    assert len(programs) == 4
+    assert len(programs) == 3
     for program in programs:
         names = {}
         exec(program, names)

@@ -1,4 +1,4 @@
-"""The applications of frameworks.md: their own tests, and their requests to a real site.
+"""The applications of python.md: their own tests, and their requests to a real site.
 
 ``ops/test --frameworks`` adds each Django release that is supported upstream, with the built wheel.
 """
@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("light-client")]
 
-FILES = dict(fenced(ROOT / "ops/guides/frameworks.md", "python"))
+FILES = dict(fenced(ROOT / "ops/guides/python.md", "python"))
 NEW_PYTHON = os.environ.get("NOTIFY_DJANGO_PYTHON")
 in_the_stage = pytest.mark.skipif(not NEW_PYTHON, reason="needs ops/test --frameworks")
 RELEASES = [pytest.param(each, marks=in_the_stage) for each in ("5.2", "6.0", "6.1")]

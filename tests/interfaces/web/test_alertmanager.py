@@ -28,7 +28,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
-RUNBOOK = (ROOT / "ops/runbooks/page-through-notify.md").read_text(encoding="utf-8")
+RUNBOOK = (ROOT / "ops/runbooks/set-up-alerts.md").read_text(encoding="utf-8")
 FILES = dict(re.findall(r"(?ms)^```\w+ (\S+)\n(.*?)^```", RUNBOOK))
 RECEIVERS = """
 [alertmanager.brief]

@@ -1,11 +1,9 @@
 """The shipped alerts: each fires when it should, and not when it should not."""
 
-import re
 from pathlib import Path
 
 import pytest
 
-from tests.support.manual import MANUAL
 from tests.support.monitoring.alert_cases import CASES
 from tests.support.monitoring.promtool import (
     RULES,
@@ -50,15 +48,6 @@ def test_each_alert_has_a_case_for_firing_and_one_for_silence(alert: str) -> Non
 
 def test_no_case_is_about_an_alert_that_is_gone() -> None:
     assert {case.alert for case in CASES} == CONDITIONS
-
-
-def test_the_page_for_a_single_host_lists_the_alerts_that_page() -> None:
-    groups = [each for each in TEXT.split("- name: ") if not each.startswith("notify-clusters")]
-    rules = rule_labels("".join(groups))
-    paging = {each["alertname"] for each in rules if each["severity"] == "page"}
-    page = MANUAL.with_name("single-host.md").read_text(encoding="utf-8")
-    listed = re.findall(r"\[`(Notify\w+)`\]\(\.\./runbooks/(.+?)\)", page)
-    assert sorted(listed) == sorted((name, ALERTS[name][0]) for name in paging)
 
 
 def test_no_two_rules_can_yield_the_same_labels() -> None:

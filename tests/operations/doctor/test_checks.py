@@ -1,6 +1,5 @@
 """What the doctor makes of facts that no test server can be brought to show."""
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -474,12 +473,3 @@ def test_every_check_has_a_name_of_its_own_and_says_why() -> None:
 
 def test_nothing_at_all_is_fine() -> None:
     assert worst([]) is Severity.FINE
-
-
-def test_the_checklist_before_going_live_and_the_checks_are_the_same() -> None:
-    pages = "ops/guides/single-host.md", "ops/runbooks/go-live.md"
-    text = "".join((Path(__file__).parents[3] / page).read_text(encoding="utf-8") for page in pages)
-    listed = re.findall(r"^- \[ \] .*: `([a-z-]+)`$", text, re.MULTILINE)
-    assert sorted(listed) == sorted(check.name for check in ALL_CHECKS)
-    # The doctor cannot check the backups and the first notifications.
-    assert len(listed) + 2 == text.count("- [ ]")

@@ -30,7 +30,7 @@ NOT_RUN: Final = {
         "asks an installed Alertmanager; tests/operations/alerts runs one with the shipped file"
     ),
     "curl": "asks fixed ports of an installed system; metrics that it looks for are compared",
-    "ops/install": "installs: tests/operations/systemd does it as deploy.md says",
+    "ops/install": "installs: tests/operations/systemd follows the manual",
     "/opt/notify/current/share/ops/rollback": "rolls back: tests/operations/systemd does it",
     "/opt/notify/current/share/ops/rabbitmq/setup": (
         "sets up users: tests/operations/systemd does it"
@@ -63,16 +63,10 @@ NOT_RUN: Final = {
     "chronyc": "asks, or sets, a clock",
     "timedatectl": _MACHINE,
     "df": _MACHINE,
-    "ls": _MACHINE,
     "cat": _MACHINE,
-    "grep": _MACHINE,
-    "ss": _MACHINE,
     "readlink": _MACHINE,
     "sha256sum": _MACHINE,
     "for": "a loop over the fixed ports of an installed system",
-    "ops/demo": (
-        "installs what is missing: tests/tools/local; then runs the demo: tests/tools/drills"
-    ),
     "ops/test": "runs the tests",
     ".venv/bin/notify": (
         "up and drills run for long: tests/tools/local/test_crashes.py, tests/tools/drills"

@@ -1,4 +1,4 @@
-"""An application that follows connect-an-application.md, and one contract for both its clients."""
+"""An application that publishes as python.md says, and one contract for both its clients."""
 
 import runpy
 import shutil
@@ -19,20 +19,18 @@ from notify.testing.sandbox import Sandbox
 from notify.worker.process import run_worker
 from tests.support.deployment import Deployment, sms
 from tests.support.loaded_modules import loaded
-from tests.support.manual import ROOT, RUNBOOKS, fenced
+from tests.support.manual import ROOT, fenced
 from tests.support.waiting import eventually
 
-RUNBOOK = RUNBOOKS / "connect-an-application.md"
-GUIDE = ROOT / "ops" / "guides" / "frameworks.md"
-FILES = dict(fenced(RUNBOOK, "toml") + fenced(RUNBOOK, "python"))
-FILES["test_shop.py"] = dict(fenced(GUIDE, "python"))["test_shop.py"]
+GUIDE, SECTION = ROOT / "ops" / "guides" / "python.md", "Without the HTTP API"
+FILES = dict(fenced(GUIDE, "toml", SECTION) + fenced(GUIDE, "python", SECTION))
 URL = "amqp://notify-publisher@127.0.0.1:5672/notify"
 PHONE = "+491701234567"
 
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Path:
-    """A directory with the files of the runbook."""
+    """A directory with the files of the guide."""
     shop = tmp_path / "shop"
     (shop / "secrets").mkdir(parents=True)
     (shop / "secrets/publisher-password").write_text("old\n")

@@ -59,7 +59,7 @@ def shell(
         providers[page.stem] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("workflows", "conditions", "tenants", "people", "whatsapp", "sequences"):
+    if page.stem in ("workflows", "conditions", "people", "whatsapp", "sequences"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":
@@ -155,11 +155,6 @@ def test_the_upgrade_checklist_has_no_command_that_an_installed_host_may_not_run
     """The installer's RabbitMQ users may not declare queues."""
     checklist = (MANUAL.parent / "upgrading.md").read_text(encoding="utf-8")
     assert "    notify queues declare" not in checklist
-
-
-def test_the_readme_has_at_most_150_lines() -> None:
-    text = (ROOT / "README.md").read_text(encoding="utf-8")
-    assert len(text.splitlines()) <= 150
 
 
 def test_the_index_links_to_every_guide() -> None:

@@ -28,7 +28,7 @@ def test_the_pages_are_up_to_date() -> None:
     # In a new process: click caches a command's help option as its first caller configured it.
     command = [sys.executable, "-c", "import build, json; print(json.dumps(build.pages()))"]
     generated = json.loads(subprocess.check_output(command, cwd=REFERENCE))
-    not_generated = {"public.md", "special-cases.md"}
+    not_generated = {"public.md"}
     names = {*generated, *PAGES} - not_generated
     stale = [name for name in names if generated.get(name) != PAGES.get(name)]
     assert not stale, f"run ops/generate to update {sorted(stale)}"

@@ -39,7 +39,7 @@ def url():
         # Guides that only mention a term do not hide the page about it.
         ("twilio", "reference/vendors/twilio"),
         ("metrics", "reference/metrics"),
-        ("roll back", "runbooks/roll-back"),
+        ("roll back", "guides/upgrading"),
     ],
 )
 def test_the_page_about_a_term_is_among_the_first_three_results(browser, url, query, wanted):

@@ -259,7 +259,7 @@ def test_a_number_that_replies_stop_gets_no_sms_until_it_replies_start(up):
 
 
 def test_the_requests_of_the_other_guides(up):
-    with_own_tests = ("tutorial", "sending", "tenant-accounts", "tenant-texts")
+    with_own_tests = ("tutorial", "sending", "tenant-accounts")
     found = [
         script
         for page in GUIDES

@@ -1,4 +1,4 @@
-"""Follows the runbook move-to-a-new-host, with a folder in the place of each host's root."""
+"""Follows the runbook for a move to a new host, with a folder in the place of each host's root."""
 
 import re
 import subprocess
@@ -9,7 +9,7 @@ from notify.core.kinds import Kind
 from notify.local.servers import PrivateServers
 from notify.local.servers.cluster import RABBITMQ_ADVANCED_SETTINGS
 from tests.operations.recovery.losing_site import Losses
-from tests.support.manual import RUNBOOKS
+from tests.support.manual import RUNBOOKS, commands
 from tests.support.waiting import eventually
 from tests.support.workflows.digests import send_item, until_all_listed, write_digest
 from tests.support.workflows.kind_rows import ROWS, kinds_site
@@ -17,7 +17,7 @@ from tests.support.workflows.waiting_places import make_due
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise, pytest.mark.slow]
 
-STEPS = [*map(str.strip, (RUNBOOKS / "move-to-a-new-host.md").read_text().splitlines())]
+STEPS = [each.line for each in commands(RUNBOOKS / "restore-from-backup.md", "Move to a new host")]
 KINDS = Kind.PLAIN, Kind.RUN, Kind.BROADCAST, Kind.EVENT
 
 

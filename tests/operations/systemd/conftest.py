@@ -25,7 +25,7 @@ def bare() -> Iterator[Host]:
 
 @pytest.fixture(scope="session")
 def host() -> Iterator[Host]:
-    """A machine with Notify and the sandbox, set up by steps 1 to 3 of the runbooks' index.
+    """A machine with Notify and the sandbox, set up by steps 1 to 3 of the production guide.
 
     Several files share it, so a test leaves every unit running. The checkout is
     ``/srv/shared/first``. The user ``ada`` may use sudo: see ``Host.as_ada``.

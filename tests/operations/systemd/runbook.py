@@ -1,25 +1,36 @@
-"""The commands of a runbook, to be run as they stand there."""
+"""The commands of the manual, to be run as they stand there."""
 
 import re
 from pathlib import Path
 
-_RUNBOOKS = Path(__file__).parents[3] / "ops" / "runbooks"
+from tests.support.manual import text_of
+
+_OPS = Path(__file__).parents[3] / "ops"
 
 
-def commands(name: str, part: str) -> list[str]:
-    """The lines that a person pastes, in the part that begins with ``**part.**``."""
-    text = (_RUNBOOKS / name).read_text(encoding="utf-8")
-    (found,) = re.findall(rf"^\*\*{part}\.\*\*(.*?)(?=^\*\*|\Z)", text, re.MULTILINE | re.DOTALL)
-    lines = [line.strip() for line in found.splitlines() if line.startswith("    ")]
-    assert lines, f"{name}: {part}: no command"
+def commands(page: str, section: str, part: str = "") -> list[str]:
+    """The lines that a person pastes, perhaps only of the part that begins with ``**part.**``."""
+    text = text_of(_OPS / page, section)
+    if part:
+        (text,) = re.findall(rf"^\*\*{part}\.\*\*(.*?)(?=^\*\*|\Z)", text, re.M | re.S)
+    lines = [line.strip() for line in text.splitlines() if line.startswith("    ")]
+    assert lines, f"{page}: {section}: {part}: no command"
     return lines
 
 
 def first_step(number: int) -> list[str]:
-    """The commands of one step of "From a bare machine to a delivered notification".
+    """The commands of one step of the installation on a bare machine.
 
     Without apt-get: the image has those packages, and no network.
     """
-    text = (_RUNBOOKS / "README.md").read_text(encoding="utf-8").partition("## From a bare")[2]
-    step = re.split(r"^\d\. ", text.partition("\n## ")[0], flags=re.MULTILINE)[number]
+    text = text_of(_OPS / "guides/production.md", "Install")
+    step = re.split(r"^\d\. ", text, flags=re.MULTILINE)[number]
     return re.findall(r"^ {8}(?!apt-get)(.+)", step, re.MULTILINE)
+
+
+def upgrading(part: str) -> list[str]:
+    return commands("guides/upgrading.md", "Upgrade from 0.9.0", part)
+
+
+def rolling_back(part: str) -> list[str]:
+    return commands("guides/upgrading.md", "Roll back", part)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.operations.systemd.host import UNITS, Host
-from tests.operations.systemd.runbook import commands, first_step
+from tests.operations.systemd.runbook import commands, first_step, rolling_back, upgrading
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -59,7 +59,7 @@ def test_the_host_names_its_build_and_keeps_the_wheel(host: Host) -> None:
 
 def test_once_more_it_has_nothing_to_do(host: Host) -> None:
     before = [host.pid(unit) for unit in UNITS]
-    (said,) = host.follow(commands("deploy.md", "Install")[1:], "/srv/shared/first").splitlines()
+    (said,) = host.follow(first_step(2)[1:], "/srv/shared/first").splitlines()
     assert re.match(r"Notify \S+ runs here", said)
     assert [host.pid(unit) for unit in UNITS] == before
 
@@ -264,7 +264,7 @@ def edited(host: Host, path: str, old: str, new: str) -> Iterator[None]:
 def test_a_reload_takes_what_can_change_and_says_what_cannot(host: Host) -> None:
     pids = [host.pid(unit) for unit in UNITS]
     with edited(host, SMS, "[retry]\n", "[send]\nmax_bytes = 8192\n[retry]\nmax_retries = 3\n"):
-        host.follow(commands("deploy.md", "Reload"))
+        host.follow(commands("guides/production.md", "Processes"))
         eventually(lambda: "channels.sms.send.max_bytes" in host.status(NORMAL), "it says so")
         assert host.status(NORMAL).startswith("consuming; restart to use the new ")
     assert [host.pid(unit) for unit in UNITS] == pids
@@ -342,7 +342,7 @@ def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     host.shell(f"sed -i 's/^concurrency = 8/concurrency = 9/' {SMS}")
     checkout = host.checkout("second", "1.0.1")
     host.shell(f"echo '# of 1.0.1' >>{checkout}/config/notify.toml")
-    said = host.follow(commands("deploy.md", "Upgrade")[1:], checkout)
+    said = host.follow(upgrading("Install")[1:], checkout)
     second = host.version()
     assert "# of 1.0.1" in host.machine.read("/etc/notify/notify.toml")
     assert second.startswith("1.0.1+")
@@ -359,8 +359,8 @@ def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     assert f"rolled back to {second}; all enabled units are running it" in ended.stdout
     assert (host.version(), host.version("previous")) == (second, first)
 
-    for part in ("Diagnosis", "Mitigation", "Verify"):
-        host.follow(commands("roll-back.md", part))
+    for part in ("Preview", "Switch", "Verify"):
+        host.follow(rolling_back(part))
     assert (host.version(), host.version("previous")) == (first, second)
     host.dead_letter("after-rollback")
     assert host.archived() >= {"before-upgrade", "after-upgrade"}
@@ -400,12 +400,12 @@ def test_since_the_reboot_rabbitmq_has_the_setting_for_punctual_retries(host: Ho
 
 
 def test_a_host_is_drained_and_comes_back(host: Host) -> None:
-    host.follow(commands("drain-a-host.md", "Diagnosis"))
-    host.follow(commands("drain-a-host.md", "Mitigation"))
+    host.follow(commands("runbooks/maintenance.md", "Drain a host", "Diagnosis"))
+    host.follow(commands("runbooks/maintenance.md", "Drain a host", "Stop"))
     assert [host.show(unit, "ActiveState") for unit in UNITS] == ["inactive"] * len(UNITS)
     assert [host.show(unit, "Result") for unit in UNITS] == ["success"] * len(UNITS)
-    host.follow(commands("drain-a-host.md", "Verify"))
-    host.follow(commands("drain-a-host.md", "Back again"))
+    host.follow(commands("runbooks/maintenance.md", "Drain a host", "Verify"))
+    host.follow(commands("runbooks/maintenance.md", "Drain a host", "Back again"))
     for unit in UNITS:
         host.wait_active(unit)
-    host.wait_delivered(host.follow(commands("deploy.md", "Verify")).split()[-1])
+    host.wait_delivered(host.follow(upgrading("Verify")).split()[-1])

@@ -1,4 +1,4 @@
-"""The Debian package: built, installed, upgraded, removed and purged by the runbook's commands.
+"""The Debian package: built, installed, upgraded, removed and purged by the manual's commands.
 
 The tests follow one machine, in this order.
 """
@@ -12,18 +12,19 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 SMS = "/etc/notify/channels/sms.toml"
+PACKAGE = "guides/production.md", "The Debian package"
 ENABLED = [unit for unit in UNITS if unit != "notify-exporter"]
 
 
 def follow(host: Host, part: str, checkout: str = "first") -> str:
     """Without the folder of wheels that stands in for PyPI on this machine."""
-    lines = ["unset PIP_FIND_LINKS PIP_NO_INDEX", *commands("packages.md", part)]
+    lines = ["unset PIP_FIND_LINKS PIP_NO_INDEX", *commands(*PACKAGE, part)]
     return host.follow(lines, f"/srv/shared/{checkout}")
 
 
 def test_a_dry_run_says_everything_and_changes_nothing(bare: Host) -> None:
     checkout = bare.checkout("first", "1.0.0")
-    said = bare.follow(commands("deploy.md", "Install")[:1], checkout)
+    said = bare.follow(first_step(2)[:1], checkout)
     assert "would: build /opt/notify/1.0.0+" in said
     assert "would: add the user notify-publisher" in said
     assert f"would: enable {' '.join(f'{unit}.service' for unit in UNITS)}" in said
@@ -35,25 +36,23 @@ def test_a_dry_run_says_everything_and_changes_nothing(bare: Host) -> None:
 
 
 def test_the_package_says_what_the_servers_lack_and_is_green_once_they_have_it(bare: Host) -> None:
-    bare.follow(commands("packages.md", "Build"), "/srv/shared/first")
+    bare.follow(commands(*PACKAGE, "Build"), "/srv/shared/first")
     said = follow(bare, "Install")
     assert "appendonly" in said
     assert "To finish: notify-install --yes" in said
-    servers = [x for x in commands("deploy.md", "Servers") if not x.startswith("apt-get")]
-    assert servers == first_step(1)
-    bare.follow(servers)
+    bare.follow(first_step(1))
     assert " runs here" in follow(bare, "Finish")
     bare.start_sandbox()
     bare.wait_delivered(bare.send("+491701234567"))
     bare.wait_green()
-    status = follow(bare, "Diagnosis")
+    status = follow(bare, "Check")
     assert "Status: install ok installed" in status
     assert f"This is build {status.split()[-1]}," in status
     assert bare.run("dpkg", "--verify", "notify-pipeline") == ""
 
 
 def restoring(part: str) -> list[str]:
-    lines = commands("restore-from-backup.md", part)
+    lines = commands("runbooks/restore-from-backup.md", "Restore", part)
     return [x for x in lines if not x.startswith(("pg_", "notify doctor"))]
 
 
@@ -67,7 +66,7 @@ def test_the_archive_and_redis_come_back_from_backups(bare: Host) -> None:
     bare.wait_delivered(bare.send("+491701234574", "--id", "sent-before-backup"))
     bare.run("notify", "suppression", "add", "sms", "+491701234575")
     bare.shell(schedule.format("in-backup"))
-    bare.follow(commands("back-up.md", "Make backups"))
+    bare.follow(commands("runbooks/back-up.md", "Make backups"))
     bare.run("systemd-analyze", "security", "--threshold=27", "notify-backup.service")
     arguments = "/etc/default/notify-backup"
     bare.shell(f"cp {arguments} /srv/arguments")
@@ -135,7 +134,7 @@ def test_a_host_without_any_data_comes_back(bare: Host) -> None:
 def test_an_upgrade_keeps_what_was_edited_and_disabled(bare: Host) -> None:
     first = bare.version()
     bare.shell(f"echo '# mine' >>{SMS} && systemctl disable --now notify-exporter")
-    bare.follow(commands("packages.md", "Build"), bare.checkout("second", "1.0.1"))
+    bare.follow(commands(*PACKAGE, "Build"), bare.checkout("second", "1.0.1"))
     follow(bare, "Install", "second")
     assert bare.version("previous") == first
     for unit in ENABLED:

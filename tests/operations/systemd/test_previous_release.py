@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.operations.systemd.host import Host
-from tests.operations.systemd.runbook import commands
+from tests.operations.systemd.runbook import rolling_back, upgrading
 from tests.support.release_data import PREVIOUS
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -37,7 +37,7 @@ def previous(bare: Host) -> str:
 
 def test_the_upgrade_leaves_a_configuration_that_both_releases_accept(bare: Host, previous: str):
     bare.shell(f"echo '# edited' >>{EDITED}")
-    said = bare.follow(commands("deploy.md", "Upgrade")[1:], bare.checkout("next", "99.0.0"))
+    said = bare.follow(upgrading("Install")[1:], bare.checkout("next", "99.0.0"))
     assert "notify prepare" in said and "stop the processes" not in said
     assert bare.version().startswith("99.0.0+")
     assert bare.machine.read(EDITED).endswith("# edited\n")
@@ -62,7 +62,7 @@ def test_with_the_new_files_merged_the_site_is_green(bare: Host):
 
 
 def test_the_rollback_returns_to_the_previous_files(bare: Host, previous: str):
-    bare.follow(commands("roll-back.md", "Mitigation"))
+    bare.follow(rolling_back("Switch"))
     assert bare.version() == previous
     bare.wait_green()
     sends_a_code(bare, "rolled-back")
@@ -71,7 +71,7 @@ def test_the_rollback_returns_to_the_previous_files(bare: Host, previous: str):
 
 def test_its_own_script_undoes_the_rollback(bare: Host):
     """That script looks for files in the other version, and deletes data if it misses them."""
-    said = bare.follow(commands("roll-back.md", "Mitigation"))
+    said = bare.follow(rolling_back("Switch"))
     assert bare.version().startswith("99.0.0+")
     assert not re.search("kept content|opt-outs|success_codes|downgrade", said), said
     sends_a_code(bare, "returned")

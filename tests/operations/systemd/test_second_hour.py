@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
-CONNECTING = Path(__file__).parents[3] / "ops/runbooks/connect-an-application.md"
+CONNECTING = Path(__file__).parents[3] / "ops/guides/python.md"
 PRODUCTION = Path(__file__).parents[3] / "ops/guides/production.md"
 RECEIPTS = """
 NOTIFY_RECEIPTS_URL=http://127.0.0.1:8460/receipts
@@ -142,8 +142,8 @@ def test_without_redis_every_tool_names_the_cause(host: Host) -> None:
     host.wait_delivered(id)
 
 
-def test_an_application_is_connected_and_its_password_rotated_by_the_runbook(host: Host) -> None:
-    text = CONNECTING.read_text(encoding="utf-8")
+def test_an_application_is_connected_and_its_password_rotated_by_the_guide(host: Host) -> None:
+    text = CONNECTING.read_text(encoding="utf-8").partition("\n## Without the HTTP API\n")[2]
     files = dict(re.findall(r"(?ms)^```\w+ (\S+)\n(.*?)^```", text))
     host.shell("useradd --system shop && python3 -m venv /srv/shop/venv")
     host.follow(re.findall(r"(?m)^ {8}(.+)", text.partition("```toml")[0]))

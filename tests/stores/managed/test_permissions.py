@@ -27,7 +27,7 @@ RIGHTS = ("configure", "write", "read")
 
 
 def documented() -> dict[str, dict[str, str]]:
-    guide = (ROOT / "ops/guides/managed-servers.md").read_text()
+    guide = (ROOT / "ops/guides/scaling.md").read_text()
     users = configparser.ConfigParser(interpolation=None)
     users.read_string(re.findall(r"^```ini\n(.*?)^```", guide, re.M | re.S)[0])
     return {name: dict(users[name]) for name in users.sections()}

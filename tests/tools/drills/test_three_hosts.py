@@ -17,14 +17,14 @@ from notify.drills.plan import Fault, FaultKind
 from notify.drills.site import THREE_HOSTS
 from notify.local.servers import cluster, programs
 from notify.local.servers.network import PrivateNetwork
-from tests.support.manual import ROOT, RUNBOOKS
+from tests.support.manual import MANUAL, ROOT, text_of
 
 KILL = Fault(kind=FaultKind.HOST_KILL, host="notify-1", at=0, struck=0, returned=40, until=80)
 
 
-def test_the_drill_runs_the_settings_of_the_runbook(tmp_path: Path) -> None:
-    chapter = (RUNBOOKS / "deploy.md").read_text().partition("\n## Three hosts\n")[2]
-    *servers, ours = re.findall(r"^```\w+\n(.*?)^```", chapter, flags=re.M | re.S)
+def test_the_drill_runs_the_settings_of_the_guide(tmp_path: Path) -> None:
+    chapter = text_of(MANUAL.with_name("scaling.md"), "Three hosts")
+    *servers, ours = re.findall(r"^```\w[^\n]*\n(.*?)^```", chapter, flags=re.M | re.S)
     assert servers == [
         cluster.RABBITMQ_SETTINGS,
         cluster.RABBITMQ_ADVANCED_SETTINGS,

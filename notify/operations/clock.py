@@ -49,7 +49,7 @@ def wait_for_clock(
         except OSError as error:
             problem = f"adjtimex failed: {error.strerror}"
         sleep(1)
-    return f"{problem}; Notify starts after {PATIENCE} s anyway (see notify runbook clock-redis)"
+    return f"{problem}; Notify starts after {PATIENCE} s anyway (see notify runbook hosts-disagree)"
 
 
 if __name__ == "__main__":

@@ -213,7 +213,8 @@ def test_hostile_text_stays_text_and_a_reveal_is_recorded(site: Deployment, page
     press(page, "Go back")
     assert "+491701110004" not in page.content()
     press(page, "Read the runbook")
-    says(page, "Mitigation")
+    page.get_by_role("link", name="Settings that stop messages").click()
+    expect(page.locator("h2:target")).to_have_text("Settings that stop messages")
     check_page(page, "runbook")
 
     site.cli("dead", "show", "hostile", "--reveal", "--by", HOSTILE)

@@ -53,6 +53,7 @@ class Cause(StrEnum):
     QUIET_HOURS = "quiet_hours"
     COLLECTING = "collecting"
     LOCAL_TIME = "local_time"
+    EARLIER_STEP = "earlier_step"
     # A finished email has lost something at a provider that takes no MIME message.
     CONVERTED = "converted"
     # An email's recipient does not get it, and its copies were queued without them.

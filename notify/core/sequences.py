@@ -1,7 +1,8 @@
 """Sequences: workflows with times, which one request starts. Pure.
 
 A sequence is expanded into ordinary runs when it is accepted. Its *plan* keeps their times, so that
-a repeated request computes none again, and how it has ended. Sending never reads the plan.
+a repeated request computes none again, and how it has ended. The router reads only the steps' order
+from it, and sends a step without that if the plan is gone.
 """
 
 import json
@@ -61,8 +62,14 @@ class PlannedStep:
     topic: str | None = None
     priority: str | None = None
     even_if_acknowledged: bool = False
+    keeps_order: bool = False
+    """Whether it waits for its recipient's earlier steps, unless it is urgent."""
     overdue: bool = False
     """Whether it was too late for the step at the start, so that it was never stored."""
+
+    @property
+    def recipient(self) -> tuple[str | None, str | None]:
+        return self.person, self.topic
 
     def to_dict(self) -> dict[str, Any]:
         return {name: value for name, value in asdict(self).items() if value}
@@ -126,6 +133,14 @@ class SequencePlan:
 
     def step_id(self, step: PlannedStep) -> str:
         return f"{self.id}:{step.name}"
+
+    def steps_ahead_of(self, id: str) -> list[PlannedStep]:
+        """Returns the steps that the one with this id must not overtake, the latest first."""
+        steps = sorted((each for each in self.steps if not each.overdue), key=lambda each: each.at)
+        for number, own in enumerate(steps):
+            if self.step_id(own) == id and own.keeps_order:
+                return [each for each in reversed(steps[:number]) if each.recipient == own.recipient]
+        return []
 
     def stopped_by(self, step: PlannedStep) -> SequenceEnding | None:
         """Returns the first of the plan's endings that covers a step."""

@@ -193,6 +193,12 @@ def read_admission(id: str, note: str | None) -> Admission | None:
     )
 
 
+def has_note_command(partition: Partition, id: str) -> Command[bool]:
+    """Returns the command that asks whether an id has a note, even a pending one."""
+    keys = admission_keys(partition.prefix, id)
+    return partition.own(scripts.READ_NOTE.command(keys, (), bool, read_only=True))
+
+
 def note_command(partition: Partition, id: str) -> Command[Admission | None]:
     """Returns the command that reads an id's note."""
     keys, parse = admission_keys(partition.prefix, id), partial(read_admission, id)

@@ -10,7 +10,7 @@ from notify.core.record import State
 from notify.core.status import Progress
 from notify.errors import ShardUnavailable
 from notify.ledger import scripts
-from notify.ledger.admissions import Admission, note_command, recipients_key
+from notify.ledger.admissions import Admission, has_note_command, note_command, recipients_key
 from notify.ledger.base import LedgerBase
 from notify.ledger.cancellations import APPLICATION, LABEL, tag
 from notify.ledger.records import (
@@ -125,6 +125,11 @@ class RecordReads(LedgerBase):
         if reads:
             self.partitions.execute(*reads.values())
         return {id: read.reply for id, read in reads.items() if read.reply}
+
+    def has_note(self, id: str) -> bool:
+        """Whether the HTTP API has accepted an unclaimed notification, or is accepting it now."""
+        self.partitions.execute(read := has_note_command(self.partitions.of(id), id))
+        return read.reply
 
     def further_recipients(self, id: str) -> list[str]:
         """Returns the other ids of the email that came by SMTP, and whose reply had this id."""

@@ -2,10 +2,12 @@
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any
 
 from notify.archive.changes import current_states
+from notify.config import Settings
 from notify.core.changes import SEQUENCES
 from notify.core.clock import site_now
 from notify.core.outcomes import Reason
@@ -40,7 +42,7 @@ class StepReason(StrEnum):
     NOT_STORED = "not_stored"
     """The start was interrupted, or the step was removed or lost. A repeated request stores it."""
     NO_RECORD = "no_record"
-    """Its record was purged, or an interrupted start was never repeated."""
+    """It is so old that its record may have been purged."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -148,7 +150,7 @@ def sequence_status(
     states = look_up_states(ids, lambda _: records.values(), stores.ledger, schedules)
     people = stores.people.get_many({plan.person, *(e.person for e in plan.steps if e.person)})
     erased = {key for key, each in people.items() if each.erased_since(plan.started_at)}
-    now, retention = site_now(), stores.settings.retention(PERSON)
+    now = site_now()
 
     def status_of(step: PlannedStep) -> StepStatus:
         id = plan.step_id(step)
@@ -159,7 +161,7 @@ def sequence_status(
         if state in (None, State.CANCELLED) and erased & {plan.person, step.person}:
             return StepStatus(step=step, id=id, state=state, reason=Reason.ERASED)
         if state is None:
-            return _without_trace(plan, step, now < completable_until(step, retention))
+            return _without_trace(plan, step, now, stores.settings)
         is_archived = record is not None and record.state is state
         reason, result = (record.reason, record.result) if record and is_archived else (None, None)
         if state is State.CANCELLED:
@@ -195,10 +197,19 @@ def status_at_start(plan: SequencePlan) -> SequenceStatus:
     return SequenceStatus(plan=plan, steps=[*map(status_of, plan.steps)])
 
 
-def _without_trace(plan: SequencePlan, step: PlannedStep, is_completable: bool) -> StepStatus:
-    id, ending = plan.step_id(step), plan.stopped_by(step)
+def _without_trace(
+    plan: SequencePlan, step: PlannedStep, now: datetime, settings: Settings
+) -> StepStatus:
+    """A step that no store knows was never sent, unless it is old enough to have been purged."""
+    id, ending, retention = plan.step_id(step), plan.stopped_by(step), settings.retention(PERSON)
+    is_completable = now < completable_until(step, retention)
     if ending and (is_completable or ending.at < step.at):
         return StepStatus(step=step, id=id, state=State.CANCELLED, reason=_cancelled_by(plan, step))
+    remembered = timedelta(seconds=min(retention, settings.archive.keep_sent))
+    if not is_completable and now < step.at + remembered:
+        return StepStatus(
+            step=step, id=id, state=State.SKIPPED, reason=Reason.EXPIRED, result=Result.MISSED
+        )
     reason = StepReason.NOT_STORED if is_completable else StepReason.NO_RECORD
     return StepStatus(step=step, id=id, state=None, reason=reason)
 

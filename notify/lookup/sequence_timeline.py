@@ -104,7 +104,9 @@ def timeline_from(status: SequenceStatus, stories: Mapping[str, Story]) -> Seque
 def _step_event(status: StepStatus, story: Story | None) -> SequenceEvent:
     step, state = status.step, str(status.state or "not known")
     remark = _REMARKS.get(status.reason, "")
-    if story and not remark:
+    if status.reason == Reason.EXPIRED and not story:
+        remark = "it expired before the interrupted start was repeated"
+    elif story and not remark:
         has_result = story.state is State.ROUTED and story.result not in (None, Result.PENDING)
         state = str(story.result) if has_result else state
         remark = _outcome(story)

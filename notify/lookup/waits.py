@@ -83,7 +83,9 @@ def describe_wait(
     if last.get("outcome") != EVENT and (last or not is_run):
         return Wait(reason=WaitReason.RETRY, text="waiting for a retry", until=due)
     if last.get("reason") == HistoryKind.DEFERRED:
-        reason = _WAITS.get(read_event(last).cause, WaitReason.QUIET_HOURS)
+        if (cause := read_event(last).cause) == Cause.EARLIER_STEP:
+            return Wait(reason=WaitReason.STEP, text=str(last.get("detail")), until=due)
+        reason = _WAITS.get(cause, WaitReason.QUIET_HOURS)
         until = read_time(last.get("code"))
         if until and until > now:
             return Wait(reason=reason, text=str(last.get("detail")), until=until)

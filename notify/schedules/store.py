@@ -183,7 +183,10 @@ class Schedules(EntryStore):
         if record and record.is_lost and (lost_send_time(record.attempts) or not record.attempts):
             put_again(self, zoned, request, record)
         elif not self.write_request(new_entry(zoned, Position(watermark=now)), request):
-            entry = self.get(schedule.name)
+            try:
+                entry = self.get(schedule.name)
+            except NotFound:  # It has just been fired or cancelled.
+                return
             stored, offset = entry.schedule, entry.position.offset
             if stored is None or not once.is_repeat(stored, schedule, now, offset):
                 raise IdReused("id: is in use, for another time or with other content")

@@ -65,6 +65,7 @@ from notify.workflows.routing import (
     route,
     untried,
 )
+from notify.workflows.series import until_its_turn
 from notify.workflows.workflows import Workflows
 
 if TYPE_CHECKING:
@@ -202,6 +203,9 @@ class Router:
             if (missed := too_late(evaluation)) and self._would_send(evaluation):
                 return missed, events
             if evaluation.run.kind is not Kind.DIGEST:  # its items have sent these
+                is_new = evaluation.workflow.always and not evaluation.state.messages
+                if is_new and (held := until_its_turn(evaluation, self._stores, for_always=True)):
+                    return held, events
                 self._send_always(evaluation)
             outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
             if evaluation.state.digest == NO_DIGEST:
@@ -417,6 +421,10 @@ class Router:
             if not isinstance(action, Send):
                 evaluation.note(*events)
                 return action
+            if not evaluation.state.steps and (
+                held := until_its_turn(evaluation, self._stores, for_always=False)
+            ):
+                return held
             if evaluation.left_out:
                 events = [*events, *left_out_notes(evaluation.left_out)]
             planned = evaluation.workflow.steps[action.number]

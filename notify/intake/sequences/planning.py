@@ -66,6 +66,7 @@ def _plan(facts: StepFacts, anchors: Mapping[str, date | datetime], start: datet
         topic=step.topic,
         priority=step.priority,
         even_if_acknowledged=step.even_if_acknowledged,
+        keeps_order=step.before is None,
         overdue=is_overdue,
     )
 
@@ -89,14 +90,19 @@ def _deadline(anchor: date | datetime, zone: tzinfo) -> datetime:
 
 
 def _expiry_among(steps: Sequence[PlannedStep], own: PlannedStep) -> datetime | None:
-    """The earlier of a step's own expiry, and the next later step for its recipient."""
-    later = [
+    """The earlier of a step's own expiry, and its recipient's next step if that replaces it.
+
+    Any step replaces a reminder, which has ``before``. Another step is only replaced by one with
+    the same workflow.
+    """
+    later = [e for e in steps if e.recipient == own.recipient and e.at > own.at and not e.overdue]
+    next_at = min((each.at for each in later), default=None)
+    replaced = [
         min(each.at, own.at + _LONGEST_LIFETIME).astimezone(UTC)
-        for each in steps
-        if (each.person, each.topic) == (own.person, own.topic)
-        if each.at > own.at and not each.overdue
+        for each in later
+        if each.at == next_at and (each.workflow == own.workflow or not own.keeps_order)
     ]
-    return min(filter(None, (own.expires_at, *later)), default=None)
+    return min(filter(None, (own.expires_at, *replaced)), default=None)
 
 
 def _instant(day: date, time_of_day: time, zone: tzinfo) -> datetime:

@@ -18,6 +18,7 @@ from notify.errors import IdReused, LedgerUnavailable
 from notify.intake.accepting import Publish, Submission, accept, rate_exceeded, take_tokens
 from notify.intake.sequences.steps import StepBuilder
 from notify.ledger.admissions import Allowance, IdUse
+from notify.ledger.cancellations import ID
 from notify.stores import Stores
 
 # A repeat leaves out a step that would expire while it is being published.
@@ -162,10 +163,18 @@ class SequenceStart:
         builder, admissions = self.builder, self.stores.admissions
         scheduler = builder.scheduler
         accept(submissions, builder.key, admissions, self.publish, scheduler, rate_limited=False)
-        if refusal := next((each.refusal for each in submissions if each.refusal), None):
-            raise refusal.with_id(builder.request.id)
-        if not any(each.schedule and not each.is_duplicate for each in submissions):
+        for each in submissions:
+            if each.refusal and not self._was_just_ended(each):
+                raise each.refusal.with_id(builder.request.id)
+        if not any(e.schedule and not (e.is_duplicate or e.refusal) for e in submissions):
             scheduler.wait_for_disk()  # for the plan
+
+    def _was_just_ended(self, refused: Submission) -> bool:
+        """Whether a step's id is only in use because an ending has cancelled it meanwhile."""
+        if not isinstance(refused.refusal, IdReused):
+            return False
+        found = self.stores.ledger.cancellations(f"{ID} {refused.id}").values()
+        return any(each.before >= refused.admission.at for each in found)
 
 
 def completable_until(step: PlannedStep, retention: float) -> datetime:

@@ -141,6 +141,8 @@ def _own_plan(id: str, key: ApiKey, services: Services) -> SequencePlan:
         return find_plan(id, stores)
     except NotFound:
         # No application repeats an ending after a 404, so the restored steps would be sent.
-        if services.repeats.unless_slow(partial(archived_plan, id, stores)):
-            raise LedgerUnavailable("Redis has lost data, and is not restored yet") from None
-        raise ProblemError("not-found", "There is no sequence with this id") from None
+        if not services.repeats.unless_slow(partial(archived_plan, id, stores)):
+            raise ProblemError("not-found", "There is no sequence with this id") from None
+    if plan := stores.sequences.get(id):  # It has been started meanwhile.
+        return plan
+    raise LedgerUnavailable("Redis has lost data, and is not restored yet")

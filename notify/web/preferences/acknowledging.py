@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter, Depends, Request, Response
 
 from notify.config.links import LINKS_PATH, StepLink
 from notify.core.sequences import AcknowledgedBy, SequencePlan
@@ -27,7 +27,14 @@ router = APIRouter(prefix=LINKS_PATH, include_in_schema=False, max_body_size=409
 _render: Final = partial(render_page, "acknowledge.html")
 
 
-@router.api_route("/{token}/acknowledge", methods=["GET", "HEAD", "POST"])
+async def _read_body(request: Request) -> None:
+    """Refuses a body that is too large before the page acts on the request."""
+    await request.body()
+
+
+@router.api_route(
+    "/{token}/acknowledge", methods=["GET", "HEAD", "POST"], dependencies=[Depends(_read_body)]
+)
 def acknowledgement_page(token: str, request: Request, services: ServicesDep) -> Response:
     """Every link that is forged, expired or erased gets the same response."""
     link = services.settings.links.read_step(token)

@@ -1,0 +1,100 @@
+"""Keeps the order of a sequence's steps for one recipient, when several are released together."""
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from notify.core.family import message_channel, run_id
+from notify.core.history import Cause, HistoryEvent, read_event
+from notify.core.labels import InternalLabels
+from notify.core.outcomes import Waiting
+from notify.core.record import State
+from notify.core.runs import EVENT, PERSON, HistoryKind
+from notify.core.sequences import PlannedStep, SequencePlan
+from notify.core.status import PENDING_STATES
+from notify.core.times import read_time
+from notify.ledger import LedgerEntry
+from notify.stores import Stores
+from notify.workflows.evaluation import Evaluation
+
+# A step stops waiting so long before it would expire or be given up.
+_LAST_CHANCE: Final = timedelta(minutes=1)
+_LONGEST_PAUSE: Final = 300.0
+_UNFINISHED: Final = (*PENDING_STATES, State.SENDING)
+
+
+def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) -> Waiting | None:
+    """Holds a step until its recipient's earlier step has had its first attempt, or has ended.
+
+    A workflow's ``always`` messages ignore quiet hours, so they only follow those of the earlier
+    step, if it has any. Raises ``Unavailable``.
+    """
+    run, now = evaluation.run, evaluation.now
+    labels = InternalLabels(run.labels)
+    if labels.sequence is None or run.is_urgent:
+        return None
+    horizon = stores.settings.channel(PERSON).policy(run.priority).give_up_after
+    given_up = evaluation.envelope.retrying_since + timedelta(seconds=horizon)
+    latest = min(given_up, run.expires_at or given_up) - _LAST_CHANCE
+    if now >= latest or (plan := stores.sequences.get(labels.sequence)) is None:
+        return None
+    for step in plan.steps_ahead_of(labels.origin or run.id):
+        has_begun = _has_begun(plan, step, evaluation, stores, for_always=for_always)
+        if has_begun:
+            return None
+        if has_begun is False and not (step.expires_at and step.expires_at <= now):
+            detail = f"waiting for the sequence's earlier step {step.name}"
+            event = HistoryEvent(HistoryKind.DEFERRED, detail, step.name, Cause.EARLIER_STEP)
+            evaluation.note(event)
+            waited = (now - _first_noted(event, evaluation)).total_seconds()
+            return Waiting(latest, min(waited / 4, _LONGEST_PAUSE))
+    return None
+
+
+def _has_begun(
+    plan: SequencePlan,
+    step: PlannedStep,
+    evaluation: Evaluation,
+    stores: Stores,
+    *,
+    for_always: bool,
+) -> bool | None:
+    """Whether a step's first messages were attempted. None if it is not going to send any."""
+    ledger, id = stores.ledger, plan.step_id(step)
+    own = run_id(id, evaluation.person.key) if step.topic else id
+    # A claim replaces the note with a record, so the note must be read first.
+    is_noted, records = ledger.has_note(id), ledger.records({id, own})
+    if (record := records.get(own)) is None:
+        return False if (_is_unfinished(records[id]) if id in records else is_noted) else None
+    if not _is_unfinished(record):
+        return _were_attempted(ledger.run_messages(own), record.changed_at, evaluation.now, stores)
+    stores.redis.execute(read := stores.runs.get_command(own))
+    state = read.reply
+    first = (state.always if for_always else None) or next(iter(state.steps), None)
+    if first is None:
+        return False
+    started = datetime.fromtimestamp(first.started_at, evaluation.now.tzinfo)
+    return _were_attempted([*first.messages], started, evaluation.now, stores)
+
+
+def _were_attempted(
+    ids: Sequence[str], since: datetime, now: datetime, stores: Stores
+) -> bool | None:
+    """None without messages. One that is older than its channel's memory counts as attempted."""
+    age, retention = (now - since).total_seconds(), stores.settings.retention
+    known = [each for each in ids if age < retention(message_channel(each))]
+    records = stores.ledger.records(known)
+    return all(each in records and _was_attempted(records[each]) for each in known) if ids else None
+
+
+def _was_attempted(message: LedgerEntry) -> bool:
+    return not _is_unfinished(message) or any(e.get("outcome") != EVENT for e in message.attempts)
+
+
+def _is_unfinished(record: LedgerEntry) -> bool:
+    return record.progress.state in _UNFINISHED
+
+
+def _first_noted(event: HistoryEvent, evaluation: Evaluation) -> datetime:
+    noted = (each for each in evaluation.history if read_event(each).identity == event.identity)
+    return next((read_time(each.get("at")) for each in noted), None) or evaluation.now

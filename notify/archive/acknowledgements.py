@@ -1,6 +1,6 @@
-"""The rows in the outbox of callbacks that report acknowledged sequences.
+"""The rows in the outbox of callbacks that report acknowledged and declined sequences.
 
-The transaction that moves an acknowledgement from the change log also stores its row. A sequence
+The transaction that moves such an ending from the change log also stores its row. A sequence
 has no record, so these rows have ids that no notification can have, and a purge of their own.
 """
 
@@ -15,7 +15,7 @@ from notify.archive.changes import histories
 from notify.archive.database import Database, insert_rows
 from notify.archive.schema import CALLBACKS
 from notify.archive.subscriptions import Subscriptions
-from notify.core.callbacks import ACKNOWLEDGED, acknowledged_callback_for
+from notify.core.callbacks import ACKNOWLEDGED, DECLINED, sequence_callback_for
 from notify.core.changes import SEQUENCES, Change, apply_change, fold
 from notify.core.runs import PERSON
 from notify.core.sequences import SequenceEnding, SequencePlan, sequence_key
@@ -24,7 +24,8 @@ from notify.core.times import micros
 _PREFIX: Final = "sequence/"
 _ARE_OURS: Final = CALLBACKS.c.id.between(_PREFIX, f"{_PREFIX}g")  # a hash follows, in hex
 _PAGE: Final = 500
-# An archive that is behind Redis gets copies of the plans. An acknowledgement in them that is older
+_FIELDS: Final = ("acknowledged", "cancelled")
+# An archive that is behind Redis gets copies of the plans. An ending in them that is older
 # than this was reported already, and the ledger may no longer know its callback.
 _COPIES_REPORTED_FOR: Final = timedelta(days=1)
 
@@ -32,27 +33,31 @@ _COPIES_REPORTED_FOR: Final = timedelta(days=1)
 def insert_acknowledgements(
     connection: Connection, changes: Sequence[Change], subscriptions: Subscriptions
 ) -> None:
-    """Stores a webhook for each sequence that these changes acknowledge, before they are saved."""
+    """Stores a webhook for each sequence that these changes acknowledge or decline.
+
+    It must be called before the changes are saved.
+    """
     rows = [
         {
             "id": _PREFIX + sequence_key(plan.id),
             "generation": 0,
             "name": plan.callback,
             "channel": PERSON,
-            "state": ACKNOWLEDGED,
+            "state": state,
             "at": micros(ending.at),
-            "webhook": json.dumps(acknowledged_callback_for(plan, ending).to_dict()),
+            "webhook": json.dumps(sequence_callback_for(plan, ending, state).to_dict()),
         }
-        for plan, ending in _newly_acknowledged(connection, changes)
-        if subscriptions.wants(plan.callback, ACKNOWLEDGED, PERSON)
+        for plan, ending, state in _new_endings(connection, changes)
+        if subscriptions.wants(plan.callback, state, PERSON)
     ]
     insert_rows(connection, CALLBACKS, rows)
 
 
-def _newly_acknowledged(
+def _new_endings(
     connection: Connection, changes: Sequence[Change]
-) -> Iterator[tuple[SequencePlan, SequenceEnding]]:
-    subjects = {e.subject for e in changes if e.subject.startswith(SEQUENCES) and _acknowledges(e)}
+) -> Iterator[tuple[SequencePlan, SequenceEnding, str]]:
+    ending_changes = (each for each in changes if each.set.keys() & _FIELDS)
+    subjects = {each.subject for each in ending_changes if each.subject.startswith(SEQUENCES)}
     known = histories(connection, subjects) if subjects else {}
     saved = {(each.subject, each.entry) for history in known.values() for each in history}
     states = {subject: fold(known[subject]) for subject in subjects}
@@ -61,15 +66,18 @@ def _newly_acknowledged(
             continue
         before = states[change.subject]
         after = states[change.subject] = apply_change(before, change)
-        was_reported = ACKNOWLEDGED in before and before.get("plan") == after.get("plan")
-        if _acknowledges(change) and "plan" in after and not was_reported:
-            ending = SequenceEnding.from_json(after[ACKNOWLEDGED])
-            if change.at - ending.at < _COPIES_REPORTED_FOR and not ending.while_cancelled:
-                yield SequencePlan.from_json(after["plan"], None, None), ending
-
-
-def _acknowledges(change: Change) -> bool:
-    return ACKNOWLEDGED in change.set
+        if "plan" not in after:
+            continue
+        reported = before if before.get("plan") == after["plan"] else {}
+        new = (None if each in reported else change.set.get(each) for each in _FIELDS)
+        plan = SequencePlan.from_json(after["plan"], *new)
+        for state, ending in ((ACKNOWLEDGED, plan.acknowledged), (DECLINED, plan.declined)):
+            if (
+                ending
+                and change.at - ending.at < _COPIES_REPORTED_FOR
+                and not ending.while_cancelled
+            ):
+                yield plan, ending, state
 
 
 def purge_acknowledgements(archive: Database, before: datetime, stop: Callable[[], bool]) -> None:

@@ -20,7 +20,7 @@ from notify.archive.database import Database
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import encode_for_queue
 from notify.config.callbacks import CallbackSettings
-from notify.core.callbacks import ACKNOWLEDGED
+from notify.core.callbacks import SEQUENCE_EVENTS
 from notify.core.clock import site_now
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -36,7 +36,7 @@ class CallbackRelay:
     """Publishes the outbox. Its methods get the callbacks that are configured at the time.
 
     ``before_moving`` is called before a batch with callbacks for the bulk queue is published.
-    ``add_labels`` completes the webhook of an acknowledgement.
+    ``add_labels`` completes the webhook of a sequence's ending.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class CallbackRelay:
                 continue
             try:
                 webhook = Notification.from_dict(json.loads(row.webhook)).with_trace(row.trace)
-                if row.state == ACKNOWLEDGED:
+                if row.state in SEQUENCE_EVENTS:
                     webhook = self._add_labels(webhook)
             except InvalidNotification as error:  # Erasing a person may have changed it.
                 log.error("invalid callback dropped", extra=recurring(problem=str(error)))

@@ -1,7 +1,7 @@
 """The archiver's job that turns the texts of replies into callbacks.
 
 A text is acknowledged once RabbitMQ has confirmed its callback. There is no outbox, so the archive
-gets a text only in a dead letter. A sequence that the text answers is acknowledged before that.
+gets a text only in a dead letter. A sequence that the text answers is ended before that.
 """
 
 import logging
@@ -12,7 +12,7 @@ from typing import Any, Final
 from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
 from notify.archiver.mover import move_waiting
 from notify.archiver.replies import answered_sms
-from notify.archiver.sequence_replies import Acknowledge, acknowledge_by_reply
+from notify.archiver.sequence_replies import EndSequence, answer_sequence
 from notify.broker import Outgoing
 from notify.broker.topology import REPLIES, encode_for_queue
 from notify.core.callbacks import reply_callback_for
@@ -55,12 +55,12 @@ _OPTIONS: Final = ArchiverOptions(batch_size=100)
 
 
 def reply_jobs(
-    stores: Stores, metrics: ArchiverMetrics, stop: threading.Event, acknowledge: Acknowledge | None
+    stores: Stores, metrics: ArchiverMetrics, stop: threading.Event, end: EndSequence | None
 ) -> dict[str, Job]:
     """Returns the job for the queue of replies, if the site has that queue."""
     if not stores.settings.forwards_replies:
         return {}
-    broker, relay = stores.settings.broker, ReplyRelay(stores, metrics, acknowledge)
+    broker, relay = stores.settings.broker, ReplyRelay(stores, metrics, end)
     return {
         "replies": lambda on_alive: Archiver(
             broker, relay, stop=stop, queue=_QUEUE, options=_OPTIONS, on_alive=on_alive
@@ -72,10 +72,10 @@ class ReplyRelay:
     """Publishes a callback for each reply, unless its number has been erased since."""
 
     def __init__(
-        self, stores: Stores, metrics: ArchiverMetrics, acknowledge: Acknowledge | None = None
+        self, stores: Stores, metrics: ArchiverMetrics, end: EndSequence | None = None
     ) -> None:
         self._stores = stores
-        self._acknowledge = acknowledge
+        self._end_sequence = end
         self._outcomes = metrics.replies
 
     def create(self) -> None:
@@ -93,7 +93,7 @@ class ReplyRelay:
         except (PublishError, Unavailable) as error:
             raise StoreUnavailable(f"replies cannot be forwarded: {error}") from error
         self._outcomes.labels("forwarded").inc(forwarded)
-        self._outcomes.labels("erased").inc(len(wanted) - forwarded)
+        self._outcomes.labels("erased").inc(sum(bool(e.callback) for e in wanted) - forwarded)
         self._outcomes.labels("unreadable").inc(len(items) - len(readable))
         return forwarded
 
@@ -108,10 +108,10 @@ class ReplyRelay:
             for each in replies
             if each.sender_key not in erased or erased[each.sender_key] < each.received_at
         ]
-        if self._acknowledge:
+        if self._end_sequence:
             for each in remaining:
-                acknowledge_by_reply(each, stores, self._acknowledge)
-        outgoing = [*map(self._callback, remaining)]
+                answer_sequence(each, stores, self._end_sequence)
+        outgoing = [self._callback(each) for each in remaining if each.callback]
         for published in [*stores.publisher.publish_many(outgoing)]:
             if published.error is not None:
                 raise published.error

@@ -1,4 +1,4 @@
-"""Finds the labels for the callback that reports an acknowledgement. Only the steps have them."""
+"""Finds the labels for the callback that reports a sequence's ending. Only its steps have them."""
 
 import time
 from collections.abc import Mapping
@@ -7,7 +7,7 @@ from typing import Final
 
 from notify.archive.records import RecordFilter
 from notify.archiver.mover import move_waiting
-from notify.core.callbacks import acknowledged_sequence, with_step_labels
+from notify.core.callbacks import reported_sequence, with_step_labels
 from notify.core.labels import SEQUENCE_LABEL, InternalLabels
 from notify.core.notification import Notification
 from notify.errors import LedgerUnavailable
@@ -25,7 +25,7 @@ class SequenceLabels:
         self._ask_redis_at = 0.0
 
     def add_to(self, webhook: Notification) -> Notification:
-        id, start = acknowledged_sequence(webhook)
+        id, start = reported_sequence(webhook)
         labels = self._archived(id, start)
         if labels is None and time.monotonic() >= self._ask_redis_at:
             try:

@@ -13,11 +13,12 @@ from notify.core.callbacks import (
     ACKNOWLEDGED,
     RECEIVED,
     RESULT_EVENTS,
-    acknowledged_callback_for,
+    SEQUENCE_EVENTS,
     callback_for,
     opt_out_callback_for,
     reply_callback_for,
     result_callback_for,
+    sequence_callback_for,
     with_step_labels,
 )
 from notify.core.notification import Notification, new_id
@@ -86,14 +87,14 @@ def _event(example: NotificationRecord, name: str) -> Notification:
         return result_callback_for(run, 1, example.changed_at)
     if name == RECEIVED:
         return reply_callback_for(_reply_to(example), example)
-    if name == ACKNOWLEDGED:
-        return _acknowledgement_like(example)
+    if name in SEQUENCE_EVENTS:
+        return _ending_like(example, name)
     if name == OPTED_OUT:
         return opt_out_callback_for(example, "stop", example.changed_at)
     return callback_for(replace(example, state=State(name)))
 
 
-def _acknowledgement_like(example: NotificationRecord) -> Notification:
+def _ending_like(example: NotificationRecord, state: str) -> Notification:
     plan = SequencePlan(
         id=example.id,
         sequence="example",
@@ -103,8 +104,9 @@ def _acknowledgement_like(example: NotificationRecord) -> Notification:
         steps=(),
         callback=example.callback,
     )
-    ending = SequenceEnding(at=example.changed_at, how=AcknowledgedBy.LINK, step="confirm")
-    return with_step_labels(acknowledged_callback_for(plan, ending), example.labels)
+    how = AcknowledgedBy.LINK if state == ACKNOWLEDGED else AcknowledgedBy.REPLY
+    ending = SequenceEnding(at=example.changed_at, how=how, step="confirm")
+    return with_step_labels(sequence_callback_for(plan, ending, state), example.labels)
 
 
 def _reply_to(example: NotificationRecord) -> ReplyText:

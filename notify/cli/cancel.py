@@ -18,6 +18,7 @@ from notify.cli.context import (
     show,
     yes_option,
 )
+from notify.cli.sequence import cancel_steps
 from notify.cli.tables import show_rows
 from notify.core.clock import site_now
 from notify.core.labels import PERSON_LABEL
@@ -35,11 +36,17 @@ from notify.ledger.cancellations import (
     SCHEDULE,
     Cancellation,
 )
+from notify.lookup.sequence_timeline import plans_named
 from notify.lookup.short_ids import look_up_prefixed
 from notify.operations.cancelling import by_selector
 from notify.operations.cancelling.by_selector import CancelRequest
 from notify.operations.cancelling.counting import CancelReport
-from notify.operations.cancelling.targets import RECIPIENT_HASH, check_target, hashes_of_recipient
+from notify.operations.cancelling.targets import (
+    RECIPIENT_HASH,
+    check_target,
+    hashes_of_recipient,
+    sequence_with_id,
+)
 from notify.operations.cancelling.withdraw import withdraw_items
 from notify.schedules.store import Schedules
 
@@ -141,7 +148,8 @@ def cancel(
 
     Workers archive cancelled notifications instead of sending them; "notify dead replay --reason
     cancelled" sends them after all. What is published after the cancellation is sent as usual,
-    unless you give --for. Cancellations add up: only --lift restores anything.
+    unless you give --for. Cancellations add up: only --lift restores anything. ID may also be a
+    sequence's full id; that cancellation cannot be lifted.
     """
     given = [(kind, value) for kind, values in selected.items() for value in values]
     given += [] if id is None else [(ID, id)]
@@ -170,6 +178,11 @@ def cancel(
     if not lift:
         with Schedules(context.settings) as schedules:
             check_target(kind, value, schedules)
+            if kind == ID and (plan := sequence_with_id(value, schedules)):
+                if ahead or keep_scheduled or withdraw:
+                    raise UsageError(f"{value} is a sequence, which takes only --yes and --json")
+                cancel_steps(context, plan, schedules, yes=yes, as_json=as_json)
+                return
     request = CancelRequest(
         kind=kind,
         value=value,
@@ -234,10 +247,11 @@ def _prefix_notes(context: Context, id: str) -> list[str]:
     """Names the notifications that may have been meant. A cancellation never guesses its id."""
     try:
         with Schedules(context.settings) as schedules:
-            others = look_up_prefixed(id, context.stores, schedules)
+            others = [each.id for each in look_up_prefixed(id, context.stores, schedules)]
+        others += (each.id for each in plans_named(id, context.stores) if each.id != id)
     except Unavailable:
         return []
-    return [f"This does not affect {each.id}; for that: notify cancel {each.id}" for each in others]
+    return [f"This does not affect {each}; for that: notify cancel {each}" for each in others]
 
 
 def report_lines(report: CancelReport) -> Iterator[str]:

@@ -65,7 +65,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 def archiver(context: Context) -> None:
     """Store records, receipts and dead letters in the archive, and publish callbacks."""
     from notify.archiver.process import run_archiver
-    from notify.core.sequences import AcknowledgedBy, SequencePlan
+    from notify.core.sequence_replies import AnsweredStep
     from notify.stores import Stores
 
     def restore(stores: Stores, on_page: Callable[[], None]) -> None:
@@ -74,15 +74,15 @@ def archiver(context: Context) -> None:
 
         restore_redis(stores, lambda _: on_page())
 
-    def acknowledge(stores: Stores, plan: SequencePlan, step: str) -> None:
+    def end_sequence(answered: AnsweredStep, reply: str, stores: Stores) -> None:
         # A site without sequences does not load these either.
         from notify.operations.sequences import ending
         from notify.schedules.store import Schedules
 
         with Schedules(stores.settings) as schedules:
-            ending.acknowledge(plan, stores, schedules, how=AcknowledgedBy.REPLY, step=step)
+            ending.end_by_reply(answered, reply, stores, schedules)
 
-    run_archiver(context.settings, restore, acknowledge)
+    run_archiver(context.settings, restore, end_sequence)
 
 
 @click.command()

@@ -158,11 +158,17 @@ def acknowledge(context: Context, id: str, yes: bool) -> None:
 @pass_context
 def cancel(context: Context, id: str, yes: bool) -> None:
     """Cancel every unsent step, and delete its content."""
-    plan = _plan(id, context.stores)
+    with Schedules(context.settings) as schedules:
+        cancel_steps(context, _plan(id, context.stores), schedules, yes=yes)
+
+
+def cancel_steps(
+    context: Context, plan: SequencePlan, schedules: Schedules, *, yes: bool, as_json: bool = False
+) -> None:
     if yes:
-        with Schedules(context.settings) as schedules:
-            ending.cancel_sequence(plan, context.stores, schedules, by=context.by)
-    echo(f"{plan.id}: cancelled" if yes else f"{plan.id}: would be cancelled; repeat with --yes")
+        ending.cancel_sequence(plan, context.stores, schedules, by=context.by)
+    text = f"{plan.id}: cancelled" if yes else f"{plan.id}: would be cancelled; repeat with --yes"
+    show({"sequence": plan.id, "done": yes}, text, as_json=as_json)
 
 
 def _plan(id: str, stores: Stores) -> SequencePlan:

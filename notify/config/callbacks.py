@@ -7,7 +7,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr
 
 from notify.config.providers import CallbackProvider
 from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
-from notify.core.callbacks import ACKNOWLEDGED, CALLBACK_PROVIDER_PREFIX, RESULT_EVENTS
+from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX, RESULT_EVENTS, SEQUENCE_EVENTS
 from notify.core.channels import CHANNELS, ChannelName
 from notify.core.placeholders import callback_host
 
@@ -26,6 +26,7 @@ EventName = Literal[
     "reached",
     "missed",
     "acknowledged",
+    "declined",
 ]
 
 
@@ -49,8 +50,8 @@ class CallbackSettings(Strict):
     """The statuses to report. You can also add "cancelled", "skipped", "routed" and "sent"; the
     last two cost one webhook per notification.
     "opted_out" reports that a recipient has unsubscribed, complained or replied STOP.
-    "reached" and "missed" report the result of a run, and "acknowledged" that somebody has
-    acknowledged a sequence, whatever channels says."""
+    "reached" and "missed" report the result of a run, and "acknowledged" and "declined" the
+    ending of a sequence, whatever channels says."""
     channels: tuple[ChannelName, ...] = CHANNELS
     """The channels whose notifications are reported."""
     proxy: ProxyUrl = Field(default=None, repr=False)
@@ -59,7 +60,7 @@ class CallbackSettings(Strict):
     """CA certificates (PEM) to trust instead of the system's."""
 
     def reports(self, event: str, channel: str) -> bool:
-        has_no_channel = event in (*RESULT_EVENTS, ACKNOWLEDGED)
+        has_no_channel = event in (*RESULT_EVENTS, *SEQUENCE_EVENTS)
         return event in self.events and (channel in self.channels or has_no_channel)
 
     def provider(self, name: str) -> CallbackProvider:

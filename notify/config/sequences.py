@@ -139,6 +139,8 @@ class SequenceFile(Strict):
 
     reply: Annotated[tuple[str, ...], BeforeValidator(_read_words)] = ()
     """The SMS or WhatsApp replies that acknowledge the sequence."""
+    decline: Annotated[tuple[str, ...], BeforeValidator(_read_words)] = ()
+    """The replies with which the first person cancels the sequence."""
     steps: tuple[SequenceStep, ...] = Field(min_length=1, max_length=MAX_STEPS)
 
     @model_validator(mode="after")
@@ -146,6 +148,8 @@ class SequenceFile(Strict):
         names = [each.name for each in self.steps]
         if repeated := next((each for each in names if names.count(each) > 1), None):
             raise ValueError(f"step {repeated}: name: is used more than once")
+        if shared := next((each for each in self.decline if each in self.reply), None):
+            raise ValueError(f"decline: {shared} is in reply too; a word can have only one meaning")
         return self
 
     @property
@@ -203,7 +207,7 @@ def _problems(error: ValidationError, values: dict[str, Any]) -> Iterator[str]:
                 name = table.get("name") if isinstance(table, dict) else None
                 is_named = isinstance(name, str) and ROLE_NAME.fullmatch(name)
                 keys[:2] = [f"step {name if is_named else index + 1}"]
-                if keys[1:] == ["reply"]:
+                if keys[1:] in (["reply"], ["decline"]):
                     problem = "belongs above the first [[steps]]"
             case ("steps",) if item["type"] != "too_long":
                 problem = "needs a table [[steps]], with two brackets, for each step"

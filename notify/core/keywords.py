@@ -35,6 +35,7 @@ _RESERVATIONS: Final = frozenset(
     (
         *("NO", "NOT", "CANNOT", "BUT", "MAYBE", "PROBABLY", "LATE", "LATER", "TOMORROW"),
         *("CANCEL", "RESCHEDULE", "CHANGE", "WRONG", "NEIN", "NON", "VIELLEICHT"),
+        *("YES", "JA", "OUI", "SI"),
     )
 )
 _QUESTION_MARKS: Final = "?¿？؟⁇⁈⁉‽"

@@ -1,7 +1,7 @@
 """A recipient's reply, as it travels from the API to the archiver.
 
-STOP and START use the queue of receipts. Texts have a queue of their own, because the archivers of
-0.5 and earlier would take any other reply for START.
+A text for a callback has a queue of its own, which only a site with such a callback has. STOP,
+START and the other texts use the queue of receipts.
 """
 
 import json
@@ -21,7 +21,7 @@ _MARKETING_VERSION: Final = 2
 """The version of a reply that stops or resumes only marketing."""
 REPLY_TYPE: Final = "notify.reply"
 """The AMQP type that tells a reply from a receipt."""
-_TEXT_TYPE: Final = "notify.reply-text"
+TEXT_TYPE: Final = "notify.reply-text"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
@@ -52,7 +52,7 @@ class Reply:
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
 class ReplyText:
-    """Any reply to a provider that has a ``replies_callback``."""
+    """The text of a reply. Without a ``callback``, it can only end a sequence."""
 
     channel: str
     provider: str
@@ -98,7 +98,7 @@ def is_in_conversation(record: NotificationRecord, reply: Reply | ReplyText) -> 
 
 def encode_reply(reply: Reply | ReplyText) -> Message:
     """Builds the message for the exchange ``notify.receipts``, or ``notify.replies``."""
-    kind = REPLY_TYPE if isinstance(reply, Reply) else _TEXT_TYPE
+    kind = REPLY_TYPE if isinstance(reply, Reply) else TEXT_TYPE
     version = _MARKETING_VERSION if isinstance(reply, Reply) and reply.marketing else VERSION
     values = asdict(reply)
     if reply.tenant is None and not reply.receivers:

@@ -1,6 +1,6 @@
-"""Decides which sequence a reply acknowledges. Pure.
+"""Decides which sequence a reply acknowledges or declines. Pure.
 
-In doubt it acknowledges none: a reminder too many does less harm than an escalation that stops.
+In doubt it ends none: a reminder too many does less harm than an escalation that stops.
 """
 
 import re
@@ -37,11 +37,12 @@ class AnsweredStep(NamedTuple):
     plan: SequencePlan
     step: PlannedStep
     sent_at: datetime
+    declines: bool = False
 
 
-def may_acknowledge(reply: ReplyText) -> bool:
+def may_end_a_sequence(reply: ReplyText) -> bool:
     """Whether a reply is worth the lookups."""
-    is_short = len(reply.text) <= _LONGEST_TEXT
+    is_short = 0 < len(reply.text or reply.button_payload or "") <= _LONGEST_TEXT
     return is_short and not reply.partial and reply.keyword != "stop"
 
 
@@ -68,7 +69,7 @@ def answered_step(
     is_secret: Callable[[NotificationRecord], bool],
     is_complete: bool = True,
 ) -> AnsweredStep | None:
-    """Returns the step whose sequence the reply acknowledges, if that is beyond doubt.
+    """Returns the step whose sequence the reply ends, if that is beyond doubt.
 
     ``messages`` are those to the number before the reply, the latest first, except those that are
     known to have another sender. ``is_complete`` is false if it has got too many to read them all.
@@ -77,19 +78,20 @@ def answered_step(
     coded = coded_texts(reply)
     steps = {each.plan.id: each for each in reversed([*_steps(messages, plans)])}
     named = [
-        each
+        meant
         for each in steps.values()
-        if any(code == each.plan.code and is_answer(text, each.plan.reply) for text, code in coded)
+        if (meant := _as_answer(each, [text for text, code in coded if code == each.plan.code]))
     ]
     if named:
         return _only_open(named)
     visible = (each for each in messages if each.sequence or not is_secret(each.record))
     if not is_complete or (latest := next(visible, None)) is None:
         return None
-    answered = next(_steps([latest], plans), None)
-    if answered is None or not is_answer(reply.text, answered.plan.reply):
+    step = next(_steps([latest], plans), None)
+    if step is None or (answered := _as_answer(step, [reply.text])) is None:
         return None
-    if any(is_answer(text, answered.plan.reply) for text, _ in coded):  # another sequence's button
+    words = (*step.plan.reply, *step.plan.decline)
+    if any(is_answer(text, words) for text, _ in coded):  # another sequence's button
         return None
     rivals = [
         each
@@ -103,6 +105,16 @@ def answered_step(
             None, [next((e for e in visible if is_in_conversation(e.record, reply)), None)]
         )
     return answered if all(each.sequence == latest.sequence for each in rivals) else None
+
+
+def _as_answer(answered: AnsweredStep, readings: Collection[str]) -> AnsweredStep | None:
+    """Returns the step with what the readings of a reply mean, if that is exactly one thing."""
+    plan = answered.plan
+    acknowledges = any(is_answer(each, plan.reply) for each in readings)
+    declines = any(is_answer(each, plan.decline) for each in readings)
+    if acknowledges == declines or (declines and answered.step.person != plan.person):
+        return None
+    return answered._replace(declines=declines)
 
 
 def _steps(

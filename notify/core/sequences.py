@@ -33,7 +33,8 @@ class SequenceState(StrEnum):
     ACKNOWLEDGED = "acknowledged"
     """Somebody has acknowledged it. Only the steps with `even_if_acknowledged` are still sent."""
     CANCELLED = "cancelled"
-    """It was cancelled, by its id or by what its steps have in common, or its person was erased."""
+    """It was declined, or cancelled by its id or by what its steps have in common, or its person
+    was erased."""
     FINISHED = "finished"
     """Every step has ended, and nobody has acknowledged it."""
 
@@ -81,12 +82,13 @@ class PlannedStep:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SequenceEnding:
-    """An acknowledgement or a cancellation.
+    """An acknowledgement or a cancellation. A cancellation by a reply is a decline.
 
     ``by`` names a key or a user, and never a recipient. For a link or a reply, ``step`` is the one
-    that was answered, which tells who did. ``while_cancelled`` marks an acknowledgement that came
+    that was answered, which tells who did. ``while_cancelled`` marks an ending that came
     while a cancellation of a label or the like covered the sequence. It stops the steps in case
-    that is lifted, but confirms nothing to anybody.
+    that is lifted, but confirms nothing to anybody. ``reply`` is a hash by which a vendor's repeat
+    of the reply is recognized.
     """
 
     at: datetime
@@ -94,6 +96,7 @@ class SequenceEnding:
     how: str = ""
     step: str | None = None
     while_cancelled: bool = False
+    reply: str = ""
 
     def to_json(self) -> str:
         return _encode({name: value for name, value in asdict(self).items() if value})
@@ -116,6 +119,8 @@ class SequencePlan:
     steps: tuple[PlannedStep, ...]
     reply: tuple[str, ...] = ()
     """The replies that acknowledge it, in ``keyword_form``."""
+    decline: tuple[str, ...] = ()
+    """The replies with which the first person cancels it."""
     tenant: str | None = None
     callback: str | None = None
     acknowledged: SequenceEnding | None = None
@@ -126,6 +131,11 @@ class SequencePlan:
         """The four digits by which a reply names this sequence. They are no secret."""
         text = f"{self.id} {self.started_at.timestamp():.3f}"
         return str(1000 + int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) % 9000)
+
+    @property
+    def declined(self) -> SequenceEnding | None:
+        is_reply = self.cancelled is not None and self.cancelled.how == AcknowledgedBy.REPLY
+        return self.cancelled if is_reply else None
 
     @property
     def last_due(self) -> datetime:
@@ -139,7 +149,9 @@ class SequencePlan:
         steps = sorted((each for each in self.steps if not each.overdue), key=lambda each: each.at)
         for number, own in enumerate(steps):
             if self.step_id(own) == id and own.keeps_order:
-                return [each for each in reversed(steps[:number]) if each.recipient == own.recipient]
+                return [
+                    each for each in reversed(steps[:number]) if each.recipient == own.recipient
+                ]
         return []
 
     def stopped_by(self, step: PlannedStep) -> SequenceEnding | None:
@@ -148,7 +160,7 @@ class SequencePlan:
 
     def to_json(self) -> str:
         """The stored form, without the endings, which are stored beside it."""
-        names = "id", "sequence", "started_at", "request_hash", "person", "reply"
+        names = "id", "sequence", "started_at", "request_hash", "person", "reply", "decline"
         values = {name: getattr(self, name) for name in (*names, "tenant", "callback")}
         values["steps"] = [each.to_dict() for each in self.steps]
         return _encode({name: value for name, value in values.items() if value})
@@ -157,7 +169,7 @@ class SequencePlan:
     def from_json(cls, text: str, acknowledged: str | None, cancelled: str | None) -> Self:
         values = _with_times(json.loads(text), "started_at")
         values["steps"] = tuple(map(PlannedStep.from_dict, values["steps"]))
-        values["reply"] = tuple(values.get("reply", ()))
+        values |= {name: tuple(values.get(name, ())) for name in ("reply", "decline")}
         for name, ending in (("acknowledged", acknowledged), ("cancelled", cancelled)):
             values[name] = SequenceEnding.from_json(ending) if ending else None
         return from_known_fields(cls, values)

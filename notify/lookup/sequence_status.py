@@ -100,13 +100,14 @@ class SequenceStatus:
 
     def to_dict(self) -> dict[str, Any]:
         """The fields that the API and the commands show as JSON."""
-        plan, ending = self.plan, self.plan.acknowledged
+        plan = self.plan
         return {
             "id": plan.id,
             "sequence": plan.sequence,
             "state": self.state,
             "started_at": plan.started_at,
-            "acknowledged": ending and _as_shown(ending),
+            "acknowledged": plan.acknowledged and _as_shown(plan.acknowledged),
+            "declined": plan.declined and _as_shown(plan.declined),
             "steps": [each.to_dict() for each in self.steps],
         }
 

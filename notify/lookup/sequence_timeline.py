@@ -95,7 +95,8 @@ def timeline_from(status: SequenceStatus, stories: Mapping[str, Story]) -> Seque
     plan = status.plan
     events = [SequenceEvent(at=plan.started_at, title="started")]
     events += [_step_event(each, stories.get(each.id)) for each in status.steps]
-    for name, ending in (("acknowledged", plan.acknowledged), ("cancelled", plan.cancelled)):
+    cancelled = "declined" if plan.declined else "cancelled"
+    for name, ending in (("acknowledged", plan.acknowledged), (cancelled, plan.cancelled)):
         if ending:
             events.append(SequenceEvent(at=ending.at, title=name + _author(plan, ending)))
     return SequenceTimeline(status, sorted(events, key=lambda each: each.at))

@@ -9,7 +9,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from notify.config import ProfileProvider, Settings
-from notify.config.sequences import SEQUENCE_NAME, load_sequence, sequence_names, sequence_path
+from notify.config.sequences import (
+    SEQUENCE_NAME,
+    SequenceStep,
+    load_sequence,
+    sequence_names,
+    sequence_path,
+)
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.person import TO_FIELDS
 from notify.core.runs import PERSON
@@ -64,19 +70,24 @@ def channels_only_locally(settings: Settings, templates: Templates) -> list[str]
 
 
 def _sequence(directory: Path, name: str, templates: Templates) -> dict[str, Any]:
-    """Has what decides whether a request is valid, but no times."""
+    """Has what decides whether a request is valid, and when its steps are due."""
     try:
         steps = load_sequence(directory, name).steps
-        for each in steps:
-            require_workflow(templates.get(each.workflow))
+        topics = [None, *(each.topic for each in steps)]
+        return {"steps": [_step(each, topics.index(each.topic), templates) for each in steps]}
     except InvalidNotification as error:
         raise ConfigError([f"{sequence_path(directory, name)}: {error}"]) from None
-    return {
-        "steps": [
-            each.model_dump(include={"name", "workflow", "role", "of"})
-            | {"has_time": each.time is not None, "for_topic": each.topic is not None}
-            for each in steps
-        ]
+
+
+def _step(step: SequenceStep, topic: int, templates: Templates) -> dict[str, Any]:
+    """``topic`` is a number in place of the topic's name, or 0."""
+    template = templates.get(step.workflow)
+    return step.model_dump(mode="json") | {
+        "topic": topic,
+        "has_time": step.time is not None,
+        "for_topic": step.topic is not None,
+        "has_digest": require_workflow(template).digest is not None,
+        "lifetime": template.lifetime and template.lifetime.total_seconds(),
     }
 
 

@@ -59,9 +59,10 @@ def with_tenant(stores: Stores, reply: _Reply) -> _Reply | None:
     if isinstance(reply, Reply) or not providers:
         return reply
     provider = owner.provider if owner else providers[0]
-    if not provider.replies_callback or not (owner or forwards_unknown(provider)):
+    if not (owner or forwards_unknown(provider)):
         return None
-    return replace(reply, callback=provider.replies_callback, routed_to=provider.replies_routed_to)
+    callback = provider.replies_callback or ""
+    return replace(reply, callback=callback, routed_to=provider.replies_routed_to)
 
 
 def _require_restored(stores: Stores) -> None:

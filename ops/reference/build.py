@@ -331,6 +331,11 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
         ],
         "People": [
             ("Id of a run", runs.MAX_RUN_ID, "characters"),
+            (
+                "Id of a sequence's step: the prefix, the sequence's id, a colon and its name",
+                runs.MAX_RUN_ID,
+                "characters",
+            ),
             ("Labels of a run", runs.MAX_RUN_LABELS, ""),
             ("Id of a broadcast", broadcasts.MAX_BROADCAST_ID, "characters"),
             ("Name of a topic", _longest(broadcasts.TOPIC), "characters"),

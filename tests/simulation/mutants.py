@@ -280,6 +280,12 @@ SEQUENCE_MUTANTS = {
         "return min(last, step.at + timedelta(seconds=retention))",
         "return last",
     ),
+    "steps-overtake-each-other": Mutant(
+        "notify.workflows.series", "if labels.sequence is None or run.is_urgent:", "if True:"
+    ),
+    "a-repeat-minds-an-ending": Mutant(
+        "notify.intake.sequences.starting", " and not self._was_just_ended(each)", ""
+    ),
     "an-ending-is-noted-first": Mutant(
         "notify.operations.sequences.ending",
         "    stopped = (each for each",

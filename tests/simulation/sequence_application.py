@@ -33,7 +33,8 @@ class ShopApplication:
         self.stores, self._schedules = world.site.open_stores(), Schedules(world.settings)
         self._client = DatedClient(world.settings, publisher=world.broker)
         self.stores.ledger.mark()
-        for name, keys in (("plain", ""), ("brief", f'expires_after = "{LIFETIME}s"')):
+        for name in ("plain", "other", "brief"):
+            keys = f'expires_after = "{LIFETIME}s"' if name == "brief" else ""
             write_sms_workflow(world.site.config, name, _CODE, "Code {{ code }}", declaration=keys)
 
     def close(self):
@@ -146,7 +147,7 @@ def _common_fields(request):
 
 def _step_text(step):
     keys = {
-        f'workflow = "{"brief" if step.is_brief else "plain"}"': True,
+        f'workflow = "{step.workflow}"': True,
         f'after = "{step.after}s"': step.after,
         f'before = "{step.before}s"; of = "start"': step.before,
         'role = "backup"': step.to == "role",

@@ -21,6 +21,7 @@ _ACTIONS = {
     "start": 3,
     "send_at": 1.5,
     "repeat": 4,
+    "race": 1,
     "acknowledge": 1.5,
     "cancel": 0.7,
     "cancel_id": 0.8,
@@ -37,6 +38,8 @@ _ACTIONS = {
 _DELAYS = (1, 2, 5, 24, 50, 120, 240, 960)
 _PAUSES = (0, 0, 0, 1, 1, 2, 4, 23, 49, 97)
 _MOST_REQUESTS = 5
+# How much longer steps may take that wait for each other.
+_TURNS = 12
 
 
 class SequenceHistory:
@@ -120,8 +123,13 @@ class SequenceHistory:
     def _settle(self, at=None):
         self.world.settle()
         if self.world.has_workers:
-            for each in self.items:
-                each.deliver(at or self.world.now)
+            pairs = [pair for each in self.requests for pair in each.deliver(at or self.world.now)]
+            for _ in range(_TURNS):
+                if not all(self._arrivals(each) for each in self.items if each.stage is Stage.SENT):
+                    self.world.settle()
+            for earlier, later in pairs:
+                if self._arrivals(earlier) > self._arrivals(later) > []:
+                    self.found.append(f"{later.id} has overtaken {earlier.id}")
         self.found += self._problems()
 
     # Requests
@@ -134,7 +142,7 @@ class SequenceHistory:
                 name,
                 **dice.choice([{}, later, later, later, {"before": 5 * HOUR // 2}]),
                 to=dice.choice(["person", "person", "role", "topic"]),
-                is_brief=dice.random() < 0.2,
+                workflow=dice.choice(["plain", "plain", "other", "other", "brief"]),
                 even_if_acknowledged=dice.random() < 0.3,
             )
             steps.append(step)
@@ -197,6 +205,24 @@ class SequenceHistory:
 
     def cancel(self):
         self._end("cancelled")
+
+    def race(self):
+        """Two repeats race with an ending. None of them may be refused."""
+        now = self.world.now
+        known = [each for each in self.requests if self._is_known(each) and each.steps]
+        if not (known := [each for each in known if "cancelled" not in each.states(now)]):
+            return
+        missing = [e for e in known if any(item.stage is Stage.UNSTORED for item in e.items)]
+        request = self.random.choice(missing or known)
+        ending = self.random.choice(["acknowledged", "cancelled"])
+        self._note("repeats", request.id, "twice, and at the same time makes it", ending)
+        start = partial(self.shop.start, request)
+        errors = self.world.race(start, start, partial(self.shop.end, request, ending))
+        self.found += [f"{request.id} is refused in a race: {each}" for each in errors]
+        for each in request.items:
+            if each not in request.covered_by(ending) or self.shop.has_stored(each):
+                request.store(each, self.world.now, has_crashed=False)
+        request.end(ending)
 
     def _end(self, ending):
         """An ending that has crashed may have stopped some steps. Their statuses say which."""
@@ -336,16 +362,18 @@ class SequenceHistory:
     def _is_known(self, request):
         return bool(request.items) and self.world.now + HOUR < request.forgotten_at
 
+    def _arrivals(self, item):
+        arrived = self.world.model.arrived
+        return [each for key in arrived if key.startswith(f"{item.id}:") for each in arrived[key]]
+
     def _problems(self):
         yield from self.world.model.problems
         arrived, now = self.world.model.arrived, self.world.now
         unexplained = {*arrived}
         for request in self.requests:
             for item in request.items:
-                keys = [key for key in arrived if key.startswith(f"{item.id}:")]
-                unexplained -= {*keys}
-                copies = [each for key in keys for each in arrived[key]]
-                yield from self._compare_arrivals(request, item, copies)
+                unexplained -= {key for key in arrived if key.startswith(f"{item.id}:")}
+                yield from self._compare_arrivals(request, item, self._arrivals(item))
             if request.steps and self._is_known(request):
                 yield from self._compare_sequence(request)
             else:

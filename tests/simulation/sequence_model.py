@@ -23,13 +23,13 @@ class Step(NamedTuple):
     before: int | None = None
     to: str = "person"
     """Or else "role" or "topic"."""
-    is_brief: bool = False
-    """Whether its template expires after the ``LIFETIME``."""
+    workflow: str = "plain"
+    """Or else "other", or "brief", whose template expires after the ``LIFETIME``."""
     even_if_acknowledged: bool = False
 
     def __str__(self):
         when = f"after {self.after / HOUR:.1f} h" if self.after else "before" if self.before else ""
-        flags = "brief" * self.is_brief, "even if acknowledged" * self.even_if_acknowledged
+        flags = self.workflow, "even if acknowledged" * self.even_if_acknowledged
         return ", ".join(filter(None, (f"{self.name} to the {self.to}", when, *flags)))
 
 
@@ -192,8 +192,25 @@ class Request:
         planned = [each for each in self.items if each.stage is not Stage.OVERDUE]
         for item in planned:
             if (item.step.after or item.step.before) and not item.step.even_if_acknowledged:
-                later = [e.due for e in planned if e.recipient == item.recipient]
-                item.expires = min([item.expires, *(at for at in later if at > item.due)])
+                later = [e for e in planned if e.recipient == item.recipient and e.due > item.due]
+                for each in later:
+                    replaces = item.step.before or each.step.workflow == item.step.workflow
+                    if replaces and each.due == min(one.due for one in later):
+                        item.expires = min(item.expires, each.due)
+
+    def deliver(self, now):
+        """The workers run. Returns the pairs of items that must have arrived in their order."""
+        pairs, sent = [], []
+        for item in sorted(self.items, key=lambda each: each.due):
+            was_queued = item.stage is Stage.QUEUED
+            item.deliver(now)
+            if was_queued and item.stage is Stage.SENT:
+                keeps_order = item.step and not item.step.before
+                earlier = [each for each in sent if each.recipient == item.recipient][-1:]
+                known = (e for e in earlier if e.is_noted and now < e.due + RETENTION)
+                pairs += [(each, item) for each in known if keeps_order]
+                sent.append(item)
+        return pairs
 
     def _plan(self, step):
         due = self.at - step.before if step.before else self.started + (step.after or 0)
@@ -201,7 +218,7 @@ class Request:
         item = Item(id=f"{self.id}:{step.name}", recipient=recipient, due=due, step=step)
         if due < self.started - _JUST_PASSED:
             item.stage = Stage.OVERDUE
-        if step.is_brief:
+        if step.workflow == "brief":
             item.expires = due + LIFETIME
         if step.before:
             item.expires = min(item.expires, self.at)

@@ -3,6 +3,7 @@
 import math
 from collections import defaultdict
 from contextlib import closing
+from functools import partial
 
 from notify.archive.erasing import _SCRYPT_COST
 from notify.directory.restore.snapshots import snapshot_mark
@@ -59,6 +60,23 @@ class SequenceWorld(BeatWorld):
         if errors:
             raise errors[0]
         return not self._caller.is_dead
+
+    def race(self, *works):
+        """Calls each in a process of its own, while the workers wait. Returns their errors."""
+        errors, had_workers = [], self.has_workers
+
+        def call(work):
+            try:
+                work()
+            except NotifyError as error:
+                errors.append(error)
+
+        self.set_workers(False)
+        tasks = [self.scheduler.spawn(Process("API"), partial(call, each)) for each in works]
+        self.scheduler.run(until=lambda: all(each.dead for each in tasks))
+        self.set_workers(had_workers)
+        self.faults["race with an ending"] += 1
+        return errors
 
     def is_lost(self, place):
         task = self.scheduler.task

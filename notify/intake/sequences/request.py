@@ -13,7 +13,7 @@ from notify.config.sequences import ROLE_NAME, SequenceFile
 from notify.core.labels import SEQUENCE_LABELS
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, new_id
-from notify.core.runs import PERSON
+from notify.core.runs import MAX_RUN_ID, PERSON
 from notify.core.sequences import ACKNOWLEDGE_CODE, ACKNOWLEDGE_URL, MAX_SEQUENCE_LABELS
 from notify.errors import InvalidNotification
 from notify.intake.permissions import checked_id, checked_recipient
@@ -68,6 +68,9 @@ def normalize(request: SequenceRequest, key: ApiKey | None, settings: Settings) 
 
     An operator has no ``key``. Raises ``InvalidNotification``.
     """
+    if len(request.id) > MAX_RUN_ID:
+        parts = "the application's prefix, a colon and the longest step's name"
+        raise InvalidNotification("id", f"must be at most {MAX_RUN_ID} characters, less {parts}")
     id = checked_id(key, request.id) if key else request.id
     if not ID_PATTERN.fullmatch(id):
         raise InvalidNotification("id", f"must be letters, digits, '_', ':' or '-'; {ID_REMEDY}")

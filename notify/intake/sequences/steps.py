@@ -68,6 +68,7 @@ class StepBuilder:
                 with _naming(step.name):
                     anchors[step.of] = read_anchor(request.variables.get(step.of), step.of)
         self._refuse_unused_variables(file)
+        self._refuse_long_id(file)
         return SequencePlan(
             id=request.id,
             sequence=request.sequence,
@@ -76,6 +77,7 @@ class StepBuilder:
             person=person_key(request.person),
             steps=plan_steps(facts, anchors, start),
             reply=file.reply,
+            decline=file.decline,
             tenant=request.tenant and read_tenant_id(request.tenant),
             callback=request.callback or (self.key.callback if self.key else None),
         )
@@ -108,11 +110,6 @@ class StepBuilder:
 
     def _request(self, plan: SequencePlan, step: PlannedStep) -> SendRequest:
         request, id = self.request, plan.step_id(step)
-        longest = MAX_BROADCAST_ID if step.topic else MAX_RUN_ID
-        if len(id) > longest:
-            prefix = f", with the prefix '{self.key.name}:' that Notify adds" if self.key else ""
-            left = longest - len(step.name) - 1
-            raise InvalidNotification("id", f"must be at most {left} characters{prefix}")
         if step.topic:
             own = addressed_to([step.topic])
         else:
@@ -170,6 +167,16 @@ class StepBuilder:
             # Any other name may be personal data that was passed as a key by mistake.
             field = f"variables.{name}" if VARIABLE_NAME.fullmatch(name.lower()) else "variables"
             raise InvalidNotification(field, "is used by no step")
+
+    def _refuse_long_id(self, file: SequenceFile) -> None:
+        """Each step's id adds a colon and its name."""
+        longest = min(
+            (MAX_BROADCAST_ID if each.topic else MAX_RUN_ID) - len(each.name) - 1
+            for each in file.steps
+        )
+        if len(self.request.id) > longest:
+            prefix = f", with the prefix '{self.key.name}:' that Notify adds" if self.key else ""
+            raise InvalidNotification("id", f"must be at most {longest} characters{prefix}")
 
     def _zone(self, id: str, people: Mapping[str, Person]) -> tzinfo | None:
         stored = people.get(person_key(id))

@@ -10,6 +10,7 @@ from notify.core.channels import recipient_kind
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.labels import APPLICATION_LABEL, CONDITIONS_LABEL, PERSON_LABEL, is_own_label
 from notify.core.runs import PERSON
+from notify.core.sequences import SequencePlan
 from notify.errors import InvalidNotification, LedgerUnavailable, UsageError
 from notify.ledger.cancellations import APPLICATION, ID, LABEL
 from notify.recipients import channel_of, hash_recipient, read_recipient
@@ -66,11 +67,15 @@ def check_target(kind: str, value: str, schedules: Schedules) -> None:
     elif kind == ID and (is_application or value in keys) and not _is_known(value, schedules):
         name = value if is_application else keys[value].name
         raise UsageError(f"no notification is known as {value}: use --application {name}")
-    elif kind == ID:
-        plans = SequencePlans(schedules.shared, prefix=schedules.settings.redis.prefix)
-        with suppress(LedgerUnavailable):  # The cancellation reports that, after any wrong option.
-            if plans.get(value) and not _is_known(value, schedules):
-                raise UsageError(f"{value} is a sequence: use notify sequence cancel {value}")
+
+
+def sequence_with_id(id: str, schedules: Schedules) -> SequencePlan | None:
+    """Returns the sequence with this full id, unless a notification has the id too."""
+    plans = SequencePlans(schedules.shared, prefix=schedules.settings.redis.prefix)
+    with suppress(LedgerUnavailable):  # The cancellation reports that, after any wrong option.
+        if (plan := plans.get(id)) and not _is_known(id, schedules):
+            return plan
+    return None
 
 
 def _is_known(id: str, schedules: Schedules) -> bool:

@@ -1,8 +1,8 @@
 """Finds the sequences that cannot work with a site's workflows, links and providers."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from notify.config import Settings
+from notify.config import ProfileProvider, Settings
 from notify.config.sequences import (
     SEQUENCE_NAME,
     SEQUENCES_FOLDER,
@@ -42,7 +42,8 @@ def check_sequences(settings: Settings, templates: Templates) -> list[str]:
 
 
 def _problems(file: SequenceFile, settings: Settings, templates: Templates) -> Iterator[str]:
-    yield from (f"reply: {each}" for each in _reply_problems(file, settings))
+    for key, words in (("reply", file.reply), ("decline", file.decline)):
+        yield from (f"{key}: {each}" for each in _reply_problems(words, settings))
     workflows: dict[str, Template] = {}
     for step in file.steps:
         try:
@@ -60,10 +61,12 @@ def _problems(file: SequenceFile, settings: Settings, templates: Templates) -> I
         yield from (f"step {step.name}: {each}" for each in found)
 
 
-def _reply_problems(file: SequenceFile, settings: Settings) -> Iterator[str]:
-    if file.reply and not settings.forwards_replies and not settings.application.channels:
-        yield "needs an SMS or WhatsApp provider with a replies_callback, or no reply is read"
-    for word in file.reply:
+def _reply_problems(words: Sequence[str], settings: Settings) -> Iterator[str]:
+    providers = (each for channel in settings.phone_channels.values() for each in channel.providers)
+    is_read = any(isinstance(e, ProfileProvider) and e.profile.replies for e in providers)
+    if words and not is_read and not settings.application.channels:
+        yield "needs an SMS or WhatsApp provider whose profile reads replies"
+    for word in words:
         if find_keyword(word, settings.suppressions.stop_words, ()):
             yield f"{word} is a stop word, which unsubscribes its sender; choose another"
 
@@ -90,7 +93,7 @@ def _acknowledgement_problems(
     if code := template.variables.get(ACKNOWLEDGE_CODE):
         if code.type not in ("line", "text"):
             yield f'{ACKNOWLEDGE_CODE} {place} needs type = "line"'
-        if not file.reply:
+        if not (file.reply or file.decline):
             yield f'{ACKNOWLEDGE_CODE} {place} needs the words to reply with: reply = ["YES"]'
     if url := template.variables.get(ACKNOWLEDGE_URL):
         host = host_of(settings.links.url or "")

@@ -1,4 +1,4 @@
-"""Acknowledges or cancels a sequence. It needs only Redis, and is safe to repeat.
+"""Acknowledges, declines or cancels a sequence. It needs only Redis, and is safe to repeat.
 
 Each step that the ending covers is cancelled by its id, whether or not it is stored yet. The plan
 notes the ending last, so one that has an ending has no such step left. Functions raise
@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from datetime import UTC
 from typing import Final
 
+from notify.core.sequence_replies import AnsweredStep
 from notify.core.sequences import (
     AcknowledgedBy,
     PlannedStep,
@@ -27,6 +28,7 @@ from notify.stores import Stores
 
 ACKNOWLEDGEMENT: Final = "an acknowledgement"
 """The author of the cancellations that an acknowledgement makes. It is stored."""
+_DECLINE: Final = "a declining reply"
 
 
 def acknowledge(
@@ -37,6 +39,7 @@ def acknowledge(
     how: AcknowledgedBy,
     by: str = "",
     step: str | None = None,
+    reply: str = "",
 ) -> SequencePlan:
     """Cancels the steps without ``even_if_acknowledged``, and returns the plan afterwards.
 
@@ -49,7 +52,9 @@ def acknowledge(
     stopped = (each for each in plan.steps if not each.even_if_acknowledged)
     _stop(plan, stopped, stores, schedules, by=ACKNOWLEDGEMENT)
     now, is_covered = stores.ledger.now().astimezone(UTC), status.state is SequenceState.CANCELLED
-    ending = SequenceEnding(at=now, by=by, how=how, step=step, while_cancelled=is_covered)
+    ending = SequenceEnding(
+        at=now, by=by, how=how, step=step, while_cancelled=is_covered, reply=reply
+    )
     plan = stores.sequences.end(plan, "acknowledged", ending)
     if not plan.acknowledged:
         raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
@@ -63,6 +68,19 @@ def cancel_sequence(
     _stop(plan, (each for each in plan.steps if not plan.stopped_by(each)), stores, schedules, by)
     ending = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by)
     return stores.sequences.end(plan, "cancelled", ending)
+
+
+def end_by_reply(answered: AnsweredStep, reply: str, stores: Stores, schedules: Schedules) -> None:
+    """Acknowledges or declines. ``reply`` identifies the reply. Raises ``SequenceCancelled``."""
+    plan, step, how = answered.plan, answered.step.name, AcknowledgedBy.REPLY
+    if not answered.declines:
+        acknowledge(plan, stores, schedules, how=how, step=step, reply=reply)
+        return
+    is_covered = check_acknowledgeable(plan, stores, schedules).state is SequenceState.CANCELLED
+    _stop(plan, (e for e in plan.steps if not plan.stopped_by(e)), stores, schedules, _DECLINE)
+    now = stores.ledger.now().astimezone(UTC)
+    ending = SequenceEnding(at=now, how=how, step=step, while_cancelled=is_covered, reply=reply)
+    stores.sequences.end(plan, "cancelled", ending)
 
 
 def check_acknowledgeable(

@@ -1,6 +1,7 @@
 """Reads the replies in a vendor's request, as ``[replies]`` in its profile describes.
 
-A reply's text is never logged, and is kept only for a provider with a ``replies_callback``.
+A reply's text is never logged. It is passed on only for a provider with a ``replies_callback``, or
+if it is short enough to answer a sequence.
 """
 
 import hashlib
@@ -14,6 +15,7 @@ from notify.config.receipts import ReceiptScope
 from notify.core.clock import site_now
 from notify.core.keywords import find_button_keyword, find_keyword, keyword_form
 from notify.core.replies import Reply, ReplyText
+from notify.core.sequence_replies import may_end_a_sequence
 from notify.providers.http.answers import first
 from notify.providers.receipts import reply_fields as fields
 from notify.providers.receipts.addressees import Addressee, FindOwner, addressee_of
@@ -81,7 +83,8 @@ def read_reply(
     keyword = _find_keyword(event, spec, settings) if fits else None
     is_wanted = provider.replies_callback or not spec.needs_callback
     if not (is_wanted or (keyword and keyword.marketing)):
-        return [IgnoredEvent.IGNORED]
+        results = _translate(event, addressee, spec, scope, settings, keyword, now)
+        return [IgnoredEvent.IGNORED, *results[1:]]
     has_content = has_text or (fits and fields.has_media(event, spec))
     if has_content or keyword:
         results = _translate(event, addressee, spec, scope, settings, keyword, now)
@@ -167,7 +170,7 @@ def _translate(
             tenant=addressee.tenant,
             receivers=addressee.receivers,
         )
-    if not provider.replies_callback or addressee.is_foreign:
+    if addressee.is_foreign:
         return [effect]
     # Two replies may share a time, and the parts of a long one may share an id.
     distinction = text if partial or not id else ""
@@ -177,7 +180,7 @@ def _translate(
     forwarded = ReplyText(
         channel=scope.channel,
         provider=scope.provider,
-        callback=provider.replies_callback,
+        callback=provider.replies_callback or "",
         routed_to=provider.replies_routed_to,
         sender=sender,
         sender_key=hash_recipient(scope.channel, sender),
@@ -198,7 +201,7 @@ def _translate(
         tenant=addressee.tenant,
         receivers=addressee.receivers,
     )
-    return [effect, forwarded]
+    return [effect, forwarded] if forwarded.callback or may_end_a_sequence(forwarded) else [effect]
 
 
 def _forwardable(text: str) -> str:

@@ -212,16 +212,13 @@ def account_failing(
     """Posted once to the message's callback, whatever that callback's `events` are."""
 
 
-class AcknowledgedEvent(BaseModel):
-    """Somebody has acknowledged a sequence. The event has no recipient."""
-
+class _SequenceEvent(BaseModel):
     model_config = ConfigDict(use_attribute_docstrings=True)
 
     id: str = Field(examples=["shop:visit-7"])
     """The sequence's id."""
-    state: Literal["acknowledged"]
     sequence: Literal[0]
-    """A sequence has only one such event, so there is nothing to order."""
+    """A sequence has at most one event of each kind. If it has both, the decline is the later."""
     at: datetime
     channel: str
     """Always `person`."""
@@ -238,6 +235,36 @@ class AcknowledgedEvent(BaseModel):
     """The role of that step's recipient. Null for the first person, and for a topic."""
     labels: dict[str, str]
     """The request's labels. Empty if no step has a record any more."""
+
+
+class AcknowledgedEvent(_SequenceEvent):
+    """Somebody has acknowledged a sequence. The event has no recipient."""
+
+    state: Literal["acknowledged"]
+
+
+class DeclinedEvent(_SequenceEvent):
+    """The first person has declined a sequence by a reply, which has cancelled it."""
+
+    state: Literal["declined"]
+
+
+class DeclinedEventBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["sequence.declined"]
+    timestamp: datetime
+    data: DeclinedEvent
+
+
+@router.post("sequence-declined", response_class=Response, response_description=_ACKNOWLEDGED)
+def sequence_declined(
+    body: DeclinedEventBody,
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
+) -> None:
+    """Posted to the application that started the sequence, if its `events` has `declined`."""
 
 
 class AcknowledgedEventBody(BaseModel):

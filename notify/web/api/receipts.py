@@ -189,8 +189,9 @@ async def _take(
     # This comes first because some vendors do not repeat a reply that RabbitMQ fails to take.
     if replies := [each for each in results if isinstance(each, Reply) and not each.receivers]:
         await run_in_threadpool(_apply_replies, services, replies)
-    for exchange, types in ((RECEIPTS, (DeliveryReceipt, Reply)), (REPLIES, (ReplyText,))):
-        if events := [each for each in results if isinstance(each, types)]:
+    queued = [each for each in results if isinstance(each, _Queued)]
+    for exchange in (RECEIPTS, REPLIES):
+        if events := [each for each in queued if _exchange_of(each) == exchange]:
             kind = exchange, scope.channel, scope.provider
             await app.state.group_commit.join(kind, events, partial(_publish, services, exchange))
     if is_incomplete and otherwise:
@@ -208,6 +209,10 @@ async def _take(
         name = result.provider if isinstance(result, Reply) else scope.provider
         services.metrics.receipt_events.labels(scope.channel, name, state).inc()
     return None
+
+
+def _exchange_of(event: _Queued) -> str:
+    return REPLIES if isinstance(event, ReplyText) and event.callback else RECEIPTS
 
 
 def _looks_up(settings: Settings, scope: ReceiptScope) -> bool:

@@ -80,7 +80,7 @@ class SequenceStepStatus(_Answer):
 
 
 class SequenceAcknowledgement(_Answer):
-    """Who has acknowledged a sequence, and how."""
+    """Who has acknowledged or declined a sequence, and how."""
 
     at: datetime
     how: str = Field(examples=["link"])
@@ -99,6 +99,8 @@ class SequenceSummary(_Answer):
     state: SequenceState
     started_at: datetime
     acknowledged: SequenceAcknowledgement | None
+    declined: SequenceAcknowledgement | None
+    """Set if the first person's reply has cancelled it."""
     steps: list[SequenceStepStatus]
 
     @classmethod

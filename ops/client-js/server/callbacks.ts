@@ -15,7 +15,8 @@ const NAMES = ["webhook-id", "webhook-timestamp", "webhook-signature"];
  * be off by five minutes. Ignore an event unless its `sequence` is the highest seen for its `id`.
  * For the states "reached" and "missed", compare `result_sequence` instead. An event with the state
  * "received" is a `ReplyEvent`, whose `id` is the same for every repeat. One with the state
- * "acknowledged" is an `AcknowledgedEvent`, whose `id` is a sequence's.
+ * "acknowledged" is an `AcknowledgedEvent`, and one with "declined" a `DeclinedEvent`. Their `id` is
+ * a sequence's.
  */
 export function verifyCallback(
   body: string | Uint8Array | ArrayBuffer,

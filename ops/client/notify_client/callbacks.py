@@ -7,7 +7,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 
 from notify_client.errors import InvalidCallback
-from notify_client.results import AcknowledgedEvent, CallbackEvent, ReplyEvent
+from notify_client.results import AcknowledgedEvent, CallbackEvent, DeclinedEvent, ReplyEvent
 
 
 def verify_callback(
@@ -17,7 +17,7 @@ def verify_callback(
 
     The request's timestamp may be off by ``tolerance`` seconds. A ``secret`` that is empty or not
     base64 raises ``ValueError``. A reply by SMS or WhatsApp is a ``ReplyEvent``, and a
-    sequence's acknowledgement is an ``AcknowledgedEvent``.
+    sequence's ending is an ``AcknowledgedEvent`` or a ``DeclinedEvent``.
     """
     found = {name.lower(): value for name, value in headers.items()}
     try:
@@ -35,6 +35,7 @@ def verify_callback(
         kinds: dict[str, type[CallbackEvent]] = {
             "received": ReplyEvent,
             "acknowledged": AcknowledgedEvent,
+            "declined": DeclinedEvent,
         }
         return kinds.get(data["state"], CallbackEvent).from_json(data)
     except (AttributeError, KeyError, TypeError, ValueError):

@@ -71,6 +71,9 @@ class FakePeople:
         found = stored.get((tenant, category, channel)) or stored.get((tenant, category, "*"))
         return found["enabled"] if found else None
 
+    def zone_of(self, id: str) -> str | None:
+        return self._fields.get(id, {}).get("zone")
+
     def can_be_reached(self, id: str, channel: str) -> bool:
         given = self._fields.get(id, {})
         known = {name for name in (*_ADDRESSES, *self.channels) if given.get(name)}

@@ -103,15 +103,19 @@ class ExportedSite:
         for name in sorted(values.keys() - {each["of"] for each in anchored}):
             is_used = any(name in each for each in declared)
             require(is_used, f"variables/{name}", "is used by no step")
+        longest = min((80 if each["for_topic"] else 110) - len(each["name"]) - 1 for each in steps)
+        problem = f"must be at most {longest} characters with its prefix"
+        require(len(full_id) <= longest, "id", problem)
         for step, names in zip(steps, declared, strict=True):
-            longest = (80 if step["for_topic"] else 110) - len(step["name"]) - 1
-            problem = f"must be at most {longest} characters with its prefix (step {step['name']})"
-            require(len(full_id) <= longest, "id", problem)
             own = {name: value for name, value in values.items() if name in names}
             self.check_send(
                 {**new, "template": step["workflow"], "variables": own},
                 supplied=(*_OF_OCCURRENCE, *ACKNOWLEDGE_VARIABLES),
             )
+
+    def timed_steps(self, sequence: str) -> list[dict[str, Any]]:
+        """The steps of a known sequence. The exports of 0.9.0 have no times, and so none."""
+        return [each for each in self._site["sequences"][sequence]["steps"] if "after" in each]
 
     def _check_callback(self, name: str | None) -> None:
         if name is not None and name not in self._site["callbacks"]:

@@ -193,10 +193,7 @@ class ReplyEvent(CallbackEvent):
 
 
 @dataclass(frozen=True, kw_only=True)
-class AcknowledgedEvent(CallbackEvent):
-    """Somebody has acknowledged the sequence ``id``. ``state`` is "acknowledged", and ``sequence``
-    is 0."""
-
+class _SequenceEvent(CallbackEvent):
     sequence_name: str
     started_at: datetime
     how: str
@@ -207,6 +204,18 @@ class AcknowledgedEvent(CallbackEvent):
     """For a link or a reply, the name of the step that was answered."""
     role: str | None = None
     """The role of that step's recipient. None for the first person, and for a topic."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class AcknowledgedEvent(_SequenceEvent):
+    """Somebody has acknowledged the sequence ``id``. ``state`` is "acknowledged", and ``sequence``
+    is 0."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class DeclinedEvent(_SequenceEvent):
+    """The first person has declined the sequence ``id`` by a reply, which has cancelled it.
+    ``state`` is "declined", and ``sequence`` is 0."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -44,7 +44,7 @@ class StepStatus(JsonValue):
 
 @dataclass(frozen=True, kw_only=True)
 class Acknowledgement(JsonValue):
-    """Who has acknowledged a sequence, and how."""
+    """Who has acknowledged or declined a sequence, and how."""
 
     at: datetime
     how: str
@@ -66,15 +66,15 @@ class SequenceStatus(JsonValue):
     """One of "running", "acknowledged", "cancelled" and "finished"."""
     started_at: datetime
     acknowledged: Acknowledgement | None = None
+    declined: Acknowledgement | None = None
+    """Set if the first person's reply has cancelled it."""
     steps: Sequence[StepStatus] = ()
 
     @classmethod
     def from_json(cls, values: Mapping[str, Any]) -> Self:
-        ending = values.get("acknowledged")
-        parts = {
-            "acknowledged": ending and Acknowledgement.from_json(ending),
-            "steps": [*map(StepStatus.from_json, values["steps"])],
-        }
+        parts: dict[str, Any] = {"steps": [*map(StepStatus.from_json, values["steps"])]}
+        for name in ("acknowledged", "declined"):
+            parts[name] = values.get(name) and Acknowledgement.from_json(values[name])
         return super().from_json({**values, **parts})
 
 

@@ -71,8 +71,8 @@ class _Fake:
     def sequences(self) -> list[dict[str, Any]]:
         """The JSON of each started sequence, in order and without duplicates.
 
-        The fake plans no steps. So a sequence adds nothing to ``sent``, its ``steps`` are empty,
-        and it is "running" until it is acknowledged or cancelled.
+        With a ``site``, a sequence's ``steps`` have their times; otherwise they are empty. No step
+        is ever sent, so a sequence adds nothing to ``sent``, and is "running" until it is ended.
         """
         return list(self._server.sequences.started.values())
 
@@ -111,6 +111,13 @@ class _Fake:
             data |= {"state": data["result"], "reason": data.get("result_cause")}
             data |= {"sequence": 0, "result_sequence": data["sequence"]}
         return _signed("run" if result else "notification", data, secret)
+
+    def answer_sequence(
+        self, id: str, secret: str, *, declined: bool = False
+    ) -> tuple[bytes, dict[str, str]]:
+        """Acknowledges or declines a sequence as its first person's reply would, and returns the
+        body and headers of the signed callback."""
+        return _signed("sequence", self._server.sequences.answer(id, declined=declined), secret)
 
     def reply_callback(
         self,
@@ -246,7 +253,9 @@ class _FakeServer(Transport):
         self.people.channels.update(site.address_channels if site else ())
         self.site = site
         self._schedules = FakeSchedules()
-        self.sequences = FakeSequences(application, site, self._full, self._require_tenant)
+        self.sequences = FakeSequences(
+            application, site, self._full, self._require_tenant, self.people.zone_of
+        )
         self._tenants = FakeTenants()
         self._accounts = FakeAccounts(site)
         self._texts = FakeTexts(site)

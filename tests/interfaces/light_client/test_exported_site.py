@@ -3,7 +3,8 @@
 import json
 import shutil
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
+from uuid import uuid4
 
 import pytest
 from notify_client import Client, InvalidRequest, NotAllowed, NotifyError
@@ -51,6 +52,18 @@ def exported(site):
     write_sequence(config, 'dated after = "1d"', 'coded after = "2d"', name="supplied")
     write_sequence(config, 'branded after = "1d"', name="branded")
     write_sequence(config, 'news after = "1d"; topic = "private-topic"', name="all")
+    news = 'workflow = "news"'
+    write_sequence(
+        config,
+        f'eve {news}; before = "1d"; of = "day"; time = "02:30"',
+        f'hour {news}; before = "1h"; of = "start"; role = "desk"',
+        f'late {news}; before = "300d"; of = "start"',
+        f'thanks {news}; after = "2h"; of = "start"',
+        f'again {news}; after = "1d"; of = "day"; time = "10:00"',
+        'other workflow = "offers"; after = "2d"; of = "start"; even_if_acknowledged = true',
+        *(f'all{n} {news}; after = "{n}h"; of = "start"; topic = "t{n % 2}"' for n in (1, 2, 3)),
+        name="timed",
+    )
     ran = site.cli("config", "export")
     assert ran.returncode == 0, ran.stderr
     (path := site.directory / "notify-site.json").write_text(ran.stdout)
@@ -193,6 +206,20 @@ def test_starting_a_sequence(clients, fields, expected):
     recorded = len(clients[1].sequences)
     check(clients, lambda client: client.start_sequence(**fields), expected)
     assert len(clients[1].sequences) - recorded == (expected is None)
+
+
+@pytest.mark.parametrize("days", [30, 120, 210])
+@pytest.mark.parametrize("zone", [None, "Europe/Berlin", "Pacific/Apia"])
+def test_the_fake_plans_the_steps_as_the_api_does(clients, zone, days):
+    start = datetime.now(timezone(timedelta(hours=-5))) + timedelta(days=days)
+    variables, id, found = CODE | {"start": start, "day": start.date()}, uuid4().hex, []
+    for client in clients:
+        client.put_person(id, email="timed@example.com", zone=zone)
+        started = client.start_sequence("timed", id, variables, id=id, roles={"desk": 7})
+        for steps in (started.steps, client.acknowledge(id).steps):
+            found.append([(e.id, e.at.isoformat(), e.expires_at, e.state, e.reason) for e in steps])
+        client.erase_person(id)
+    assert found[:2] == found[2:]
 
 
 def test_a_file_without_sequences_asks_for_a_new_export():

@@ -3,6 +3,7 @@
 import ast
 import re
 import shutil
+import sys
 import tomllib
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -12,7 +13,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 import requests
-from notify_client import Client
+from notify_client import Client, verify_callback
+from notify_client.testing import FakeClient
 
 from notify.config import load_settings
 from notify.local.application import replies_urls
@@ -156,20 +158,44 @@ def test_onboarding_stops_for_the_person_who_buys(site, load):
     assert steps(site, "trial-other")[1:] == ["scheduled"] * 2
 
 
-def test_the_desk_hears_only_of_the_appointment_that_is_not_confirmed(site, load):
-    program = load("visits")
-    numbers = {name: f"+49170125000{n}" for n, name in enumerate(("u7", "Ann", "Ben", "Cy"))}
+def test_the_desk_hears_only_of_the_appointment_that_is_not_answered(site, load):
+    program, client = load("visits"), Client(site.api_url, site.key)
+    numbers = {name: f"+49170125000{n}" for n, name in enumerate(("u7", "Ann", "Ben", "Cy", "Di"))}
     for name, number in numbers.items():
-        program.client.put_person(name, sms=number)
-    tomorrow = datetime.now(UTC) + timedelta(days=1)
-    for name, days in (("Ann", 7), ("Ben", 0), ("Cy", 7)):
-        program.book(f"visit-{name}", name, name, tomorrow + timedelta(days=days, seconds=2))
-    program.call_off("visit-Cy")
+        client.put_person(name, sms=number)
+    tomorrow = datetime.now(UTC) + timedelta(days=1, seconds=2)
+    for name, days in (("Ann", 7), ("Ben", 0), ("Cy", 7), ("Di", 7)):
+        program.book(client, f"visit-{name}", name, name, tomorrow + timedelta(days=days))
     (link,) = re.findall(r"/p/\S+", arrived(site, numbers["Ann"]).body)
     assert requests.post(site.api_url + link, timeout=60).ok
     assert steps(site, "visit-Ann")[1:] == ["cancelled", "scheduled"]
+
+    arrived(site, numbers["Cy"])
+    site.sandbox.reply(numbers["Cy"], "Sorry, no")
+    eventually(lambda: client.sequence("visit-Cy").declined, "the NO")
     assert steps(site, "visit-Cy")[1:] == ["cancelled"] * 2
+
+    arrived(site, numbers["Di"])
+    program.move(client, "visit-Di", "visit-Di-2", "Di", "Di", tomorrow + timedelta(days=9))
+    site.until_sent("shop:visit-Di-2:confirm:sms")
+    site.sandbox.reply(numbers["Di"], "Yes please")
+    eventually(lambda: client.sequence("visit-Di-2").state == "acknowledged", "the YES")
+    assert client.sequence("visit-Di").state == "cancelled"
     assert arrived(site, numbers["u7"]).body.startswith("Ben has not confirmed")
+
+
+def test_the_unit_test_of_the_appointment_passes(site, load, tmp_path, monkeypatch):
+    (tmp_path / "notify-site.json").write_text(site.cli("config", "export").stdout)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setitem(sys.modules, "visits", program := load("visits"))
+    load("test_visits").test_the_reminder_is_due_two_hours_before()
+
+    fake = FakeClient(site="notify-site.json")
+    program.book(fake, "visit-7", "u42", "Ada", datetime.now(UTC) + timedelta(days=7))
+    for declined, state in ((False, "acknowledged"), (True, "declined")):
+        event = verify_callback(*fake.answer_sequence("visit-7", SECRET, declined=declined), SECRET)
+        assert (event.state, event.how, event.step) == (state, "reply", "confirm")
+    assert {each.state for each in fake.sequence("visit-7").steps} == {"cancelled"}
 
 
 def test_of_two_open_incidents_only_the_unanswered_one_escalates(site, load):

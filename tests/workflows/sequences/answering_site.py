@@ -20,6 +20,7 @@ from tests.support.workflows.sequences_site import (
 )
 
 SECRET = "k" * 44
+WORDS = 'reply = ["YES", "Got it"]\ndecline = ["NO"]'
 LATER = 'later after = "1h"; workflow = "ask"'
 VARIABLES = {
     "acknowledge_code": 'type = "line"\nsample = "4821"',
@@ -35,7 +36,10 @@ values = {{ phone_number_id = "1", language = "en_US" }}
 sandbox = "${{NOTIFY_SANDBOX_HTTP}}"
 secrets.app_secret_file = "{key}"
 """
-CALLBACKS = {"desk": 'events = ["acknowledged"]\nchannels = ["email"]', "quiet": "events = []"}
+CALLBACKS = {
+    "desk": 'events = ["acknowledged", "declined"]\nchannels = ["email"]',
+    "quiet": "events = []",
+}
 
 
 class AnsweringSite:
@@ -47,7 +51,7 @@ class AnsweringSite:
     def start(self, who, *steps, app=None, **fields):
         """Starts a sequence that asks at once, and again in an hour. Returns its plan."""
         steps = steps or ("ask", LATER)
-        name = write_sequence(self.people.config, *steps, head='reply = ["YES", "Got it"]')
+        name = write_sequence(self.people.config, *steps, head=WORDS)
         response = (app or self.shop).start(fields.pop("id", uuid4().hex), name, who.id, **fields)
         assert response.status_code == 202, response.text
         return self.stores.sequences.get(response.json()["id"])
@@ -75,8 +79,8 @@ class AnsweringSite:
         verified = (verify_callback(each.body.encode(), each.headers, SECRET) for each in posts)
         return [each for each in verified if each.state == state]
 
-    def reports(self, plan):
-        return [each for each in self.events("acknowledged") if each.id == plan.id]
+    def reports(self, plan, state="acknowledged"):
+        return [each for each in self.events(state) if each.id == plan.id]
 
     def post_reply(self, who, text, id=None):
         body = {"type": "reply", "id": id or uuid4().hex, "from": who.sms, "text": text}
@@ -115,7 +119,7 @@ class AnsweringSite:
 
 
 @contextmanager
-def answering_site(directory, servers, settings=""):
+def answering_site(directory, servers, settings="", replies=REPLIES):
     """``settings`` are added to notify.toml. The workflow ``ask`` sends the code and the link."""
     providers = {
         "sms": f'[content]\nkeep = "1d"\n{PROVIDERS["sms"]}',
@@ -127,8 +131,8 @@ def answering_site(directory, servers, settings=""):
         write_sms_workflow(config, "ask", VARIABLES)
         for name, text in {
             "notify.toml": settings,
-            "channels/sms.toml": REPLIES,
-            "channels/whatsapp.toml": REPLIES,
+            "channels/sms.toml": replies,
+            "channels/whatsapp.toml": replies,
             "callbacks.toml": "".join(
                 f'[{name}]\nurl = "{hooks}/{name}"\nsecret_file = "{directory}/key"\n{events}\n'
                 for name, events in CALLBACKS.items()

@@ -32,14 +32,14 @@ class SteppedSequences:
         self._dispatcher.fire(self.schedules.due(now).names, now)
         self._dispatcher.record(self.schedules.due(now).failed, now)
 
-    def work(self, **duration):
+    def work(self, backwards=False, **duration):
         """Lets time pass, and then fires and delivers all that is due."""
         self.weeks.wait(**duration)
         self.fire()
         queues = self.weeks.queues
         while due := [each for each in queues.waiting if each[0] <= queues.time]:
-            queues.waiting.remove(due[0])
-            self._texts += self.weeks.notify.deliver(due[0][1])[1]
+            queues.waiting.remove(next_one := due[-1 if backwards else 0])
+            self._texts += self.weeks.notify.deliver(next_one[1])[1]
             queues.time = max(queues.time, self.weeks.now())
         self.weeks.notify.archive()
 

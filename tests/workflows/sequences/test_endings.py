@@ -116,11 +116,16 @@ def test_lifting_a_label_brings_back_no_step_of_a_cancelled_sequence(site, stepp
     assert (stepped.texts(ada), stepped.schedules.names()) == ([], [])
 
 
-def test_cancel_with_the_id_of_a_sequence_names_the_right_command(site, stepped, id):
-    stepped.start(id, write_sequence(site.config, *VISIT), site.someone())
-    refused = site.deployment.cli("cancel", id, "--yes")
-    assert refused.returncode == 2
-    assert f"notify sequence cancel {id}" in refused.stderr
+def test_cancel_takes_the_full_id_of_a_sequence(site, stepped, id):
+    full, ada = f"shop:{id}", site.someone()
+    stepped.start(full, write_sequence(site.config, *VISIT), ada)
+    assert f"for that: notify cancel {full}" in stepped.command("cancel", id)
+    assert "would be cancelled" in stepped.command("cancel", full)
+    stepped.command("cancel", full, "--for", "1h", "--yes", codes=(2,))
+    assert stepped.show(full)["state"] == "running"
+    stepped.command("cancel", full, "--yes")
+    stepped.work(days=1)
+    assert (stepped.show(full)["state"], stepped.texts(ada)) == ("cancelled", [])
 
 
 def start_escalation(site, stepped, id, step):

@@ -15,7 +15,8 @@ def test_of_two_reminders_that_quiet_hours_have_held_only_the_later_arrives(site
     now = stepped.weeks.now()
     quiet = f"{now + timedelta(minutes=30):%H:%M}-{now + timedelta(hours=5):%H:%M}"
     ada = site.someone(quiet=[quiet])
-    stepped.start(id, write_sequence(site.config, 'one after = "1h"', 'two after = "2h"'), ada)
+    steps = 'one workflow = "two"; after = "1h"', 'two after = "2h"'
+    stepped.start(id, write_sequence(site.config, *steps), ada)
     for _ in range(7):
         stepped.work(hours=1)
     assert stepped.texts(ada) == ["two"]
@@ -28,7 +29,7 @@ def test_after_an_outage_of_the_beat_each_step_is_sent_or_says_why_not(site, ste
     ada, bo = site.someone(), site.someone()
     name = write_sequence(
         site.config,
-        'one after = "1h"',
+        'one workflow = "two"; after = "1h"',
         'two after = "2h"',
         'three after = "3h"; role = "b"',
         'past workflow = "one"; before = "1h"; of = "visit"; even_if_acknowledged = true',
@@ -56,7 +57,8 @@ def test_an_expired_message_is_a_dead_letter_only_if_a_provider_was_asked(
     site, stepped, id, was_asked
 ):
     ada = site.someone()
-    stepped.start(id, write_sequence(site.config, 'one after = "0s"', 'two after = "30s"'), ada)
+    steps = 'one workflow = "two"; after = "0s"', 'two after = "30s"'
+    stepped.start(id, write_sequence(site.config, *steps), ada)
     message = stepped.weeks.work(until=lambda each: each.notification.channel == "sms")
     if was_asked:
         site.sandbox.script(ada.sms, Answer(status=500))

@@ -108,6 +108,9 @@ VISIT = "2027-03-26T20:00+01:00"
     [
         ([facts(after="1h"), facts(after="3h"), facts(after="2h")], None, [2, None, 3]),
         ([facts(), facts(after="1h")], None, [None, None]),
+        # Another workflow replaces only a reminder.
+        ([facts(after="1h"), facts(after="2h", workflow="x"), facts(after="3h")], None, [None] * 3),
+        ([facts(before="2h", of="v"), facts(after="9h", workflow="x")], VISIT, [9, None]),
         ([facts(after="0s"), facts(after="1h")], None, [1, None]),
         ([facts(after="1h"), facts(after="1h")], None, [None, None]),
         ([facts(after="1h", even_if_acknowledged=True), facts(after="2h")], None, [None, None]),

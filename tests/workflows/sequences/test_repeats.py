@@ -110,6 +110,37 @@ def test_a_cancellation_stops_a_repeated_step_that_is_due_after_its_expiry(
     assert stepped.texts(ada) == (["one", "three"] if is_lifted else ["one"])
 
 
+@pytest.mark.promise
+def test_a_step_that_has_expired_before_the_repeat_is_reported_as_missed(site, stepped, id):
+    write_sms_workflow(site.config, id, declaration='expires_after = "1h"')
+    name = write_sequence(site.config, "one", f'three workflow = "{id}"; after = "1h"')
+    half_stored(stepped, id, name, ada := site.someone())
+    stepped.work(hours=3)
+    last = stepped.start(id, name, ada)["steps"][-1]
+    assert (last["state"], last["reason"], last["result"]) == ("skipped", "expired", "missed")
+    assert "before the interrupted start was repeated" in stepped.command("status", id)
+
+
+@pytest.mark.parametrize("ending", ["acknowledge", "cancel"])
+@pytest.mark.parametrize("place", ["put_once", "get"])
+def test_a_repeat_that_an_ending_overtakes_is_a_duplicate(site, stepped, id, ending, place):
+    """The repeat stores a step again if the step's note is missing."""
+    ada, name = site.someone(), write_sequence(site.config, *STEPS)
+    stepped.start(id, name, ada)
+    stepped.stores.ledger.forget_admission(f"{id}:two")
+    original, endings = getattr(Schedules, place), [ending]
+
+    def after_the_ending(*arguments):
+        if endings:
+            stepped.command("sequence", endings.pop(), id, "--yes")
+        return original(*arguments)
+
+    with patch.object(Schedules, place, after_the_ending):
+        assert stepped.start(id, name, ada)["duplicate"]
+    stepped.work(days=4)
+    assert (endings, stepped.texts(ada), stepped.schedules.names()) == ([], [], [])
+
+
 def test_a_repeat_is_a_duplicate_although_a_template_no_longer_fits(site, stepped, id):
     write_sms_workflow(site.config, id)
     ada, name = site.someone(), write_sequence(site.config, f'{id} after = "1h"')

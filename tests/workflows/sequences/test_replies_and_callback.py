@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 import requests
-from notify_client import AcknowledgedEvent
+from notify_client import AcknowledgedEvent, DeclinedEvent
 
 from notify.archive.acknowledgements import purge_acknowledgements
 from notify.archive.callbacks import published_callbacks, requeue_callbacks, waiting_callbacks
@@ -18,7 +18,7 @@ from notify.core.family import run_id
 from notify.core.person import person_key
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.telemetry.metrics import ArchiverMetrics
-from notify.web.api.callback_schema import AcknowledgedEventBody
+from notify.web.api.callback_schema import AcknowledgedEventBody, DeclinedEventBody
 from tests.support.deployment import sms
 from tests.support.providers import whatsapp_events as meta
 from tests.support.waiting import eventually
@@ -88,6 +88,37 @@ def test_a_code_counts_only_from_a_number_that_got_a_step_and_not_after_a_cancel
     assert site.shop.cancel_sequence(plan.id).ok
     site.reply(ada, f"YES {plan.code}")
     assert site.ending(plan) is None
+
+
+@pytest.mark.promise
+def test_a_no_after_a_yes_cancels_every_step_and_is_reported_once(site):
+    ada, spared = site.someone(), f"{LATER}; even_if_acknowledged = true"
+    plan = site.asked(ada, "ask", spared, callback="desk", labels={"visit": "7"})
+    for text in ("Got it", "No, sorry", "NO", "Got it"):
+        site.reply(ada, text)
+    status = site.shop.sequence(plan.id).json()
+    assert (status["state"], status["declined"]["step"]) == ("cancelled", "ask")
+    assert site.shop.steps(plan.id)["later"] == ("cancelled", "cancelled")
+    assert "declined by reply, at step ask" in site.people.cli("status", plan.id).stdout
+    assert report_of(site, plan).how == "reply"
+    (event,) = eventually(lambda: site.reports(plan, "declined"), "the callback")
+    assert isinstance(event, DeclinedEvent)
+    assert (event.step, event.role, event.labels) == ("ask", None, {"visit": "7"})
+    (body,) = (e.body for e in site.people.sandbox.received("/hook/desk") if ".declined" in e.body)
+    assert DeclinedEventBody.model_validate_json(body).data.id == plan.id
+
+
+def test_neither_a_role_s_no_nor_a_cancellation_is_a_decline(site):
+    ada, bo = site.someone(), site.someone()
+    plan = site.asked(ada, 'ask role = "desk"', LATER, roles={"desk": bo.id}, callback="desk")
+    site.reply(bo, "NO")
+    assert site.shop.sequence(plan.id).json()["state"] == "running"
+    assert site.shop.cancel_sequence(plan.id).ok
+    later = site.asked(bo, callback="desk")
+    site.reply(bo, "Got it")
+    report_of(site, later)
+    assert site.shop.sequence(plan.id).json()["declined"] is None
+    assert site.reports(plan, "declined") == []
 
 
 def test_a_subscriber_of_a_step_s_topic_can_acknowledge(site):

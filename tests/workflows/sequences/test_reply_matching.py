@@ -1,4 +1,4 @@
-"""Which sequence a reply acknowledges, as tables."""
+"""Which sequence a reply acknowledges or declines, as tables."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -9,7 +9,7 @@ import pytest
 from notify.config import load_settings
 from notify.core.labels import RUN_LABEL, SEQUENCE_LABEL
 from notify.core.record import NotificationRecord, State
-from notify.core.sequence_replies import SentMessage, answered_step, may_acknowledge
+from notify.core.sequence_replies import SentMessage, answered_step, may_end_a_sequence
 from notify.core.sequences import PlannedStep, SequenceEnding, SequencePlan
 from notify.providers.receipts.addressees import may_answer
 from tests.workflows.sequences.reply_values import reply_text
@@ -25,7 +25,8 @@ def ago(hours):
 
 
 def plan(id):
-    steps = tuple(PlannedStep(name=each, workflow=each, at=START) for each in ("ask", "again"))
+    people = {"ask": "", "again": "", "desk": "another"}
+    steps = tuple(PlannedStep(name=n, workflow=n, at=START, person=p) for n, p in people.items())
     words = "YES", "GOT IT", "1", "👍"
     return SequencePlan(
         id=id, sequence="s", started_at=START, request_hash="", person="", steps=steps, reply=words
@@ -55,14 +56,14 @@ def sent(hours, of=None, step="ask", **fields):
 
 def answered(text, messages, plans=(A, B, TWIN), is_complete=True, **fields):
     reply = reply_text(text, at=NOW, **fields)
-    found = may_acknowledge(reply) and answered_step(
+    found = may_end_a_sequence(reply) and answered_step(
         reply,
         messages,
         {each.id: each for each in plans},
         is_secret=lambda record: record.priority == "urgent",
         is_complete=is_complete,
     )
-    return found.plan.step_id(found.step) if found else None
+    return found.plan.step_id(found.step) + " declines" * found.declines if found else None
 
 
 ARABIC = A.code.translate(str.maketrans("0123456789", "٠١٢٣٤٥٦٧٨٩"))
@@ -132,7 +133,13 @@ ACKNOWLEDGING = (
         "はい。",
     ),
 )
+DECLINING = (
+    *("No", "no.", "No thanks", "Sorry, no", "No no", "NO -- Ada", "No\nSent from my iPhone", "👎"),
+    *("Nein danke", "Non merci", "No, gracias", "いいえ。"),
+)
 DOUBTFUL = (
+    *("No?", "No problem", "No worries 👍", "No idea", "Not now", "No 🤔", "Yes no", "No -- Yes"),
+    *("No, I will come", "Nein, doch", "Non ?", "¿No", "No-one told me"),
     *(
         "Yes?",
         "¿Sí",
@@ -150,12 +157,27 @@ DOUBTFUL = (
 )
 
 
-@pytest.mark.parametrize("text", [*ACKNOWLEDGING, *DOUBTFUL])
+@pytest.mark.parametrize("text", [*ACKNOWLEDGING, *DECLINING, *DOUBTFUL])
 @pytest.mark.parametrize("form", ["{}", f"{A.code} {{}}"])
 def test_a_word_may_have_courtesies_but_no_doubt(text, form):
-    plans = [replace(A, reply=("YES", "JA", "OUI", "SI", "はい"))]
-    expected = "a:ask" if text in ACKNOWLEDGING else None
-    assert answered(form.format(text), [sent(1, A)], plans) == expected
+    words = {"reply": ("YES", "JA", "OUI", "SI", "はい")}
+    words["decline"] = "NO", "NEIN", "NON", "いいえ", "👎"
+    meanings = dict.fromkeys(ACKNOWLEDGING, "a:ask") | dict.fromkeys(DECLINING, "a:ask declines")
+    assert answered(form.format(text), [sent(1, A)], [replace(A, **words)]) == meanings.get(text)
+
+
+@pytest.mark.parametrize("text", ["NO", f"NO {A.code}"])
+def test_only_the_first_person_declines_and_also_after_acknowledging(text):
+    own = replace(A, decline=("NO",), acknowledged=SequenceEnding(at=ago(0.5)))
+    assert answered(text, [sent(1, A)], [own]) == "a:ask declines"
+    assert answered(text, [sent(1, A, "desk")], [own]) is None
+
+
+def test_a_button_whose_label_and_payload_disagree_ends_nothing():
+    plans = [replace(A, decline=("NO",))]
+    assert answered("No", [sent(1, A)], plans, button_payload=f"NO {A.code}") == "a:ask declines"
+    assert answered(f"No {A.code}", [sent(1, A)], plans, button_payload=f"YES {A.code}") is None
+    assert answered("Yes", [sent(1, A)], plans, button_payload=f"NO {B.code}") is None
 
 
 def test_courtesy_may_follow_the_code():

@@ -73,6 +73,7 @@ def stored(site):
         ({"labels": {f"l{n}": "x" for n in range(12)}}, "labels: must be at most 11"),
         ({"labels": {"notify.sequence": "x"}}, "labels: notify.sequence is set by Notify"),
         ({"labels": {"schedule": "x"}}, "labels: schedule is set by Notify"),
+        ({"id": "x" * 129}, "id: must be at most 110 characters, less the application's prefix"),
         ({"id": "x" * 70}, "id: must be at most 74 characters, with the prefix 'shop:'"),
         ({"id": "a b"}, "id: must be 1 to"),
         ({"tenant": "nobody"}, "tenant: "),

@@ -29,7 +29,7 @@ def plan_steps(
     start: datetime,
     stored_zone: Callable[[str], str | None],
 ) -> list[dict[str, Any]]:
-    """Returns the status of each step at the start. ``new`` is a checked request, with its full id."""
+    """Returns the status of each step at the start. ``new`` is checked, and has its full id."""
     planned = [_plan(each, new, start, stored_zone) for each in steps]
     return [
         {

@@ -1,5 +1,7 @@
 """Sequences on a site whose API, beat, workers and archiver all run."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.support.waiting import eventually
@@ -76,3 +78,25 @@ def test_an_acknowledgement_spares_only_the_steps_that_say_so(site):
     assert site.shop.cancel_sequence("ack").status_code == 204
     assert site.shop.sequence("ack").json()["state"] == "cancelled"
     assert problem(site.shop.acknowledge("ack")) == (409, "sequence-cancelled")
+
+
+@pytest.mark.promise
+def test_a_killed_redis_takes_no_step_of_a_start_that_was_accepted(site, restartable_redis):
+    ada, accepted = site.someone(), []
+    name = write_sequence(
+        site.config, *(f'n{n} workflow = "one"; after = "{n}d"' for n in (1, 2, 3))
+    )
+
+    def start(number):
+        if (response := site.shop.start(f"kill-{number}", name, ada.id)).ok:
+            accepted.append(f"kill-{number}")
+        return response.status_code
+
+    with ThreadPoolExecutor(8) as pool:
+        codes = pool.map(start, range(40))
+        eventually(lambda: accepted, "the first starts")
+        restartable_redis.restart_redis(kill=True)
+        assert {*codes} <= {202, 503}
+    eventually(lambda: site.shop.sequence(accepted[0]).ok, "the API has Redis again")
+    for id in accepted:
+        assert [*site.shop.steps(id).values()] == [("scheduled", None)] * 3

@@ -448,7 +448,10 @@ def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict
 @by_option
 @pass_context
 def pause(context: Context, names: tuple[str, ...]) -> None:
-    """Pause schedules. Firings missed during the pause are not caught up."""
+    """Pause schedules, and cancel their occurrences that still wait.
+
+    Firings missed during the pause are not caught up.
+    """
     with Schedules(context.settings) as schedules:
         for name in names:
             schedules.pause(name)

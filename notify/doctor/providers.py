@@ -14,15 +14,19 @@ from notify.stores import Stores
 
 
 def check(settings: Settings) -> list[Finding]:
+    with Stores(settings) as stores:
+        return examine_providers(stores)
+
+
+def examine_providers(stores: Stores) -> list[Finding]:
     """Checks the providers' states, quotas and pending changes. Raises ``LedgerUnavailable``."""
     findings: list[Finding] = []
-    with Stores(settings) as stores:
-        for name, channel in settings.channels.items():
-            states = stores.limits.states(name, [each.name for each in channel.providers])
-            findings += check_channel(name, [(p, states[p.name]) for p in channel.providers])
-            findings += _check_quotas(name, channel.providers, stores.limits)
-        for (name, provider), change in pending_changes(stores).items():
-            findings.append(warning("providers", f"{name} {provider}: {change}"))
+    for name, channel in stores.settings.channels.items():
+        states = stores.limits.states(name, [each.name for each in channel.providers])
+        findings += check_channel(name, [(p, states[p.name]) for p in channel.providers])
+        findings += _check_quotas(name, channel.providers, stores.limits)
+    for (name, provider), change in pending_changes(stores).items():
+        findings.append(warning("providers", f"{name} {provider}: {change}"))
     return unless_fine("providers", findings, "every provider is in use")
 
 

@@ -87,6 +87,10 @@ def _advise_family(story: Story, now: datetime) -> Advice:
         return own
     if story.kind is Kind.BROADCAST and story.descendants.attention:
         return _advise_broadcast(*story.descendants.attention)
+    progress = story.descendants.progress
+    is_done = story.kind is Kind.BROADCAST and story.state in CLOSED_STATES
+    if is_done and progress and not (progress.published or progress.excluded):
+        return Advice("check the names of its topics, because it has found nobody to send to")
     if advice := _advise_failures(story, now) or _advise_gaps(story) or _advise_given_up(story):
         return advice
     if resent := resent_message(story):

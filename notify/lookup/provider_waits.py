@@ -67,6 +67,14 @@ def provider_trouble(story: Story, stores: Stores) -> str:
     return f"{name}: {describe_streak(condition.streaks[0])}" if condition.fails_all else ""
 
 
+def channel_wait(channel: str, stores: Stores) -> str:
+    """Says why none of a channel's providers takes messages; empty if one does."""
+    configured = stores.settings.channels.get(channel)
+    providers = without_accounts(configured.providers) if configured else []
+    found = _obstacles(channel, providers, stores.limits, urgent=False, is_new=True)
+    return "; ".join(found.values()) if len(found) == len(providers) else ""
+
+
 def all_obstacles(stores: Stores) -> Iterator[str]:
     """Yields a line for each provider that makes messages wait. Raises ``LedgerUnavailable``."""
     for name, channel in stores.settings.channels.items():

@@ -60,6 +60,13 @@ class StepStatus:
         is_missing = self.reason == StepReason.NOT_STORED
         return is_missing or self.state in (*PENDING_STATES, State.SENDING)
 
+    @property
+    def may_still_send(self) -> bool:
+        """Whether it is open, or has messages or a topic's runs whose outcome is not known."""
+        return self.is_open or (
+            self.state is State.ROUTED and self.result in (None, Result.PENDING)
+        )
+
     def to_dict(self) -> dict[str, Any]:
         planned = {key: getattr(self.step, key) for key in ("name", "workflow", "at", "expires_at")}
         return planned | {key: getattr(self, key) for key in ("id", "state", "reason", "result")}

@@ -10,10 +10,12 @@ from functools import cached_property
 
 from notify.broker.management import Management, QueueStatus
 from notify.broker.topology import work_queue
-from notify.core.record import State
+from notify.core.kinds import Kind
+from notify.core.record import Result, State
 from notify.core.status import PENDING_STATES
 from notify.directory.restore.watch import HOLD_REMEDY, RestoreState
-from notify.errors import ManagementUnavailable
+from notify.errors import ConfigError, InvalidNotification, ManagementUnavailable
+from notify.lookup.provider_waits import channel_wait
 from notify.lookup.queues import DOWN_REMEDY
 from notify.lookup.story import Advice, Story
 from notify.schedules.store import Schedules
@@ -42,6 +44,24 @@ class Standstills:
                     yield self._missing_beat
                 elif each.details.channel and each.details.priority:
                     yield self._of_queue(work_queue(each.details.channel, each.details.priority))
+        if story.kind is Kind.BROADCAST and story.descendants.results.get(Result.PENDING):
+            yield self._of_broadcast(story)
+
+    def _of_broadcast(self, broadcast: Story) -> Advice | None:
+        """Its queued messages have no records, so this looks at the channels of its workflow."""
+        try:
+            workflow = self._schedules.templates.get(broadcast.details.template or "").workflow
+        except (ConfigError, InvalidNotification):
+            return None
+        for channel in workflow.channels if workflow and not broadcast.cancelled_at else ():
+            if obstacles := channel_wait(channel, self._stores):
+                text = (
+                    f"its {channel} messages wait for a provider ({obstacles}): check the providers"
+                )
+                return Advice(text, "notify providers", "provider-down")
+            if advice := self._of_queue(work_queue(channel, broadcast.details.priority or "bulk")):
+                return advice
+        return None
 
     @cached_property
     def _restore(self) -> RestoreState:

@@ -27,7 +27,13 @@ from notify.core.message import check_id
 from notify.core.notification import Notification
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.sequences import DEFAULT_GRACE
-from notify.errors import ConfigError, FieldProblem, InvalidNotification, InvalidSchedule
+from notify.errors import (
+    ConfigError,
+    FieldProblem,
+    InvalidInput,
+    InvalidNotification,
+    InvalidSchedule,
+)
 from notify.intake import SendRequest
 from notify.intake.building import occurrence_variables
 from notify.intake.request import JUST_PASSED, RENDERED
@@ -47,6 +53,7 @@ ORIGIN_FIELDS: Final = ("template", "variables", "language", "rendered")
 """The fields of a rendered schedule that only say where its content came from."""
 # A time further ahead than this is taken for a mistake.
 _MAX_AHEAD: Final = timedelta(days=5 * 366)
+_RESUMED_IN: Final = timedelta(seconds=2)
 
 
 def read_send_at(value: Any, zone: str | None, field: str = "send_at") -> datetime | None:
@@ -146,6 +153,21 @@ def rendered(schedule: Schedule, templates: Templates) -> Schedule:
     if InternalLabels(built.labels).is_secret:  # even if its template is removed meanwhile
         content["labels"] = as_secret(schedule.labels)
     return schedule.evolve(rendered=_rendering(built, schedule), **content)
+
+
+def resumed(schedule: Schedule, now: datetime) -> Schedule:
+    """Ends a pause. A one-off whose time has passed is due in a moment, and keeps its expiry.
+
+    Raises ``InvalidInput`` if that has passed too.
+    """
+    at, due = schedule.at, now + _RESUMED_IN
+    if not schedule.paused or at is None or at > now:
+        return schedule.evolve(paused=False)
+    expires_at = schedule.expires_at(at)
+    if expires_at and expires_at <= due:
+        raise InvalidInput(f"{schedule.name} has expired while it was paused, so cancel it")
+    left = expires_at and (expires_at - due).total_seconds()
+    return schedule.evolve(paused=False, at=due, expires_after=left)
 
 
 def with_origin(schedule: Schedule, origin: Mapping[str, Any]) -> Schedule:

@@ -49,6 +49,7 @@ from notify.schedules.storage.entry_store import EntryStore, chunks
 from notify.schedules.storage.send_at_log import is_send_at
 from notify.schedules.storage.stops import StopEvent
 from notify.schedules.timing_limits import check_timing
+from notify.schedules.waiting import waiting_occurrences
 from notify.stores.template_versions import TemplateVersions
 
 
@@ -314,12 +315,24 @@ class Schedules(EntryStore):
         return self._edit(name, change)
 
     def pause(self, name: str) -> None:
-        """Stops a schedule from firing, even if it is already due."""
+        """Stops a schedule from firing, even if it is already due, and cancels the occurrences
+        that wait in a queue, for a retry or for the end of quiet hours."""
         self._edit(name, lambda old, _: old.evolve(paused=True))
+        entry = self.get(name)
+        waiting, history = (
+            waiting_occurrences(entry, self.ledger, self.settings),
+            entry.position.history,
+        )
+        # Cancelling the whole schedule would also keep replays from sending its dead letters.
+        if waiting and entry.position.runs > len(history) and waiting[-1] == history[-1].id:
+            self._cancel(SCHEDULE, name)  # Older ones may wait too.
+        for id in waiting:
+            self._cancel(ID, id)
 
     def resume(self, name: str) -> None:
-        """Reactivates a paused or quarantined schedule. Missed occurrences do not fire."""
-        self._edit(name, lambda old, _: old.evolve(paused=False), anew=True)
+        """Reactivates a paused or quarantined schedule. Missed occurrences do not fire, but a
+        paused single notification whose time has passed is sent now, unless it has expired."""
+        self._edit(name, lambda old, _: once.resumed(old, site_now()), anew=True)
 
     def remove(self, name: str) -> None:
         """Removes a schedule. Notifications that it has already published are still sent, except

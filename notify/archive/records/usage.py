@@ -31,6 +31,7 @@ from notify.archive.schema import (
 )
 from notify.core.archive_meta import LAST_RECORD
 from notify.core.channels import has_segments
+from notify.core.endpoints import TEST_EVENT
 from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.labels import InternalLabels
 from notify.core.runs import PERSON
@@ -177,7 +178,8 @@ def _count(connection: Connection, rows: Sequence[Any], applications: Collection
     for _, _, prefix, labels, channel, provider, country, at, segments, is_from_ledger in rows:
         if is_from_ledger and at <= restored_at:
             continue  # It was counted before the backup, and its record was erased.
-        tenant = None if labels == "{}" else InternalLabels(json.loads(labels)).tenant
+        internal = InternalLabels(None if labels == "{}" else json.loads(labels))
+        tenant = None if internal.event_type == TEST_EVENT else internal.tenant
         total = sums[
             at // DAY * DAY,
             prefix if prefix in applications else "",

@@ -160,6 +160,12 @@ def cancel(
             end_cancelled(schedules, scheduled, report.cancellation)
     if request.revoked:
         _pause_application(schedules, report)
+    elif request.kind == APPLICATION and (
+        count := schedules.by_recipient.count(application_key(request.value))
+    ):
+        report.notes.append(
+            f"Its recurring schedules ({count}) are not affected, and go on firing unless paused."
+        )
 
     if request.kind == SCHEDULE or (search and request.kind not in (ID, APPLICATION)):
         _check_running_batches(stores, report)

@@ -133,7 +133,7 @@ def delete_schedule(name: _Name, key: _Key, services: ServicesDep) -> None:
 
 @router.post("/{name}/pause", response_description="It is paused.", responses=_LOOKUP_PROBLEMS)
 def pause_schedule(name: _Name, key: _Key, services: ServicesDep) -> StoredSchedule:
-    """Stops a schedule until it is resumed. An occurrence whose time has come may still be sent."""
+    """Stops a schedule until it is resumed, and cancels its occurrences that still wait."""
     stored = stored_name(key.name, name)
     with _not_found_as_problem(key):
         if not key.test:

@@ -1,11 +1,14 @@
 """Batches and replays: their progress; pausing, resuming and cancelling them."""
 
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Path, Request, Response
 from pydantic import AwareDatetime
 
+from notify.batches.batch import PUBLISHED, Batch
 from notify.batches.outcomes import count_outcomes
 from notify.batches.replay_rules import STORED_EXPLANATIONS, LeftOutReason
 from notify.errors import LedgerUnavailable, UsageError
@@ -15,7 +18,7 @@ from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.web.console.access import Operator, Viewer
 from notify.web.console.background import run_batches
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
-from notify.web.services import ServicesDep
+from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/batches", lifespan=run_batches)
 
@@ -30,7 +33,21 @@ def list_batches(
 ) -> Response:
     found = services.batches.latest(PAGE_SIZE + 1, before=before)
     following = found[PAGE_SIZE - 1].created_at if len(found) > PAGE_SIZE else None
-    return render(request, "batches.html", batches=found[:PAGE_SIZE], next=following)
+    shown = [*_with_current_states(found[:PAGE_SIZE], services)]
+    return render(request, "batches.html", batches=shown, next=following)
+
+
+def _with_current_states(batches: Iterable[Batch], services: Services) -> Iterator[Batch]:
+    """Only counting its rows shows that a batch is finished, which is done for a few small ones."""
+    left = _COUNTED_UNASKED
+    for batch in batches:
+        if batch.state == PUBLISHED and not batch.failed and batch.cursor <= left:
+            left -= batch.cursor
+            with suppress(LedgerUnavailable):
+                count_outcomes(batch, services.stores)
+            yield services.batches.get(batch.name)
+        else:
+            yield batch
 
 
 @router.get("/{name}")

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Query, Request, Response
 
-from notify.archive import RecordFilter
+from notify.archive import DeadLetterFilter, RecordFilter
 from notify.archive.records.broadcast_results import count_causes, runs_with_result
 from notify.core.broadcasts import FanOutProgress
 from notify.core.family import message_ids
@@ -27,7 +27,7 @@ from notify.lookup.story import Story
 from notify.stores import Stores
 from notify.stores.cancellations import not_cancelled
 from notify.web.console.access import Viewer
-from notify.web.console.names import read_names
+from notify.web.console.names import KnownNames, read_names
 from notify.web.console.pages import PAGE_SIZE, render
 from notify.web.services import ServicesDep
 
@@ -88,7 +88,7 @@ def list_people(
     runs, next = runs_with_result(
         stores.database, id, result, cause=cause, after=after, limit=PAGE_SIZE
     )
-    names = read_names(stores, [each.recipient_key for each in runs], [])
+    names = _names(stores, runs, [])
     return render(request, "missed.html", id=id, result=result, runs=runs, next=next, names=names)
 
 
@@ -100,15 +100,29 @@ def reach_values(broadcast: Story, stores: Stores) -> dict[str, Any]:
         for result in (Result.MISSED, Result.UNKNOWN, Result.NOT_WANTED)
         if found.results.get(result)
     }
-    keys = [run.recipient_key for own in groups.values() for group in own for run in group.runs]
+    runs = [run for own in groups.values() for group in own for run in group.runs]
     return {
         "groups": groups,
         "explained_runs": _EXPLAINED_RUNS,
         "undelivered_remedy": undelivered_remedy,
         "people": _people(found.results, found.progress, found.not_started or 0),
-        "is_unfinished": not _UNFINISHED.isdisjoint((broadcast.state, *found.by_state)),
-        "names": read_names(stores, keys, [broadcast.details.labels]),
+        "is_unfinished": not _UNFINISHED.isdisjoint((broadcast.state, *found.by_state))
+        or bool(found.results.get(Result.PENDING)),
+        "names": _names(stores, runs, [broadcast.details.labels]),
     }
+
+
+def _names(
+    stores: Stores, runs: Sequence[NotificationRecord], labels: Sequence[Mapping[str, str] | None]
+) -> KnownNames:
+    """The id of somebody who is not stored is only in their run's dead letter."""
+    names = read_names(stores, [each.recipient_key for each in runs], labels)
+    people = dict(names.people)
+    for run in runs:
+        if (person := people.get(run.recipient_key)) and not person.id:
+            for row in stores.dead_letters.find(DeadLetterFilter(id=run.id, limit=1)):
+                people[run.recipient_key] = replace(person, id=row.letter.recipient)
+    return replace(names, people=people)
 
 
 def _groups(stores: Stores, id: str, result: Result) -> list[CauseGroup]:

@@ -64,6 +64,8 @@ def resend_since(
     stored = endpoints.stored(tenant, id)
     try:
         start = max(read_bound("since", since.strip()), stored.created_at)
+        if start > site_now():
+            raise InvalidInput("is in the future, so nothing would be resent", field="since")
     except InvalidInput as error:
         return _question(request, endpoints.get(tenant, id), since, {"since": str(error)})
     if enabling:

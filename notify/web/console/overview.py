@@ -2,7 +2,7 @@
 
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
@@ -13,13 +13,16 @@ from fastapi import APIRouter, FastAPI, Query, Request, Response
 from notify.archive import DeadLetterFilter
 from notify.archive.records.sums import Periods
 from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
+from notify.core.endpoints import MISSED_WINDOW
 from notify.core.record import State
 from notify.core.runs import PERSON
 from notify.doctor import check_servers, look_twice
 from notify.doctor.checks import Check, Finding, Severity, causes_first
+from notify.doctor.providers import examine_providers
+from notify.lookup.disabled_endpoints import DISABLED, disabled_endpoints
 from notify.lookup.queues import read_queues
 from notify.web.console.access import Viewer
-from notify.web.console.activity import ANY_FAILURE, FAILURES, application_names
+from notify.web.console.activity import ANY_FAILURE, FAILURES
 from notify.web.console.background import CachedReader
 from notify.web.console.dead import MAX_COUNTED
 from notify.web.console.delivery_rates import read_rates
@@ -79,10 +82,11 @@ def _read_archive(services: Services, chosen: TimeRange) -> dict[str, Any]:
     total, tally = Series(), Tally()
     callbacks = {CALLBACK_PROVIDER_PREFIX + name for name in services.settings.callbacks}
     for each in counts:
-        if each.provider not in callbacks:
+        # A routed run or event has sent nothing itself. Its children are counted, as in Usage.
+        is_parent = each.state is State.ROUTED
+        if each.provider not in callbacks and (each.channel == PERSON or not is_parent):
             channels[each.channel].add(each)
-            # A run's messages are counted on their own channels.
-            if each.channel != PERSON or each.state is not State.ROUTED:
+            if not is_parent:
                 total.add(each)
                 tally.add(each)
     batches = services.batches.unfinished(paused=True, limit=PAGE_SIZE)
@@ -103,17 +107,22 @@ def _read_archive(services: Services, chosen: TimeRange) -> dict[str, Any]:
 
 
 def _by_application(services: Services, periods: Periods) -> dict[str, Series]:
-    """Returns the busiest applications, the busiest first."""
+    """Returns the busiest applications, the busiest first. As in Usage, each has an API key."""
     found: dict[str, Series] = defaultdict(Series)
-    names, states = application_names(services), (State.SENT, *FAILURES)
+    names = {each.name for each in services.settings.api_keys.values()}
+    states = State.SENT, *FAILURES
     for each in services.stores.records.application_activity(periods, names, states):
         found[each.application].add(each)
     return dict(sorted(found.items(), key=lambda each: -each[1].total)[:_CHARTED_APPLICATIONS])
 
 
 def _read_redis(services: Services) -> dict[str, Any]:
+    recent = datetime.now(UTC) - MISSED_WINDOW
+    endpoints = disabled_endpoints(services.stores)
     return {
         "providers": split_providers(services)[0],
+        "findings": _by_check(examine_providers(services.stores)),
+        "endpoints": [e for e in endpoints if e.reason != DISABLED and e.since > recent],
         "backlog": services.stores.ledger.backlog(datetime.now(UTC)),
         "schedules": services.schedules.counts(),
     }
@@ -123,8 +132,13 @@ def _read_findings(services: Services) -> dict[Check, list[Finding]]:
     """Returns the doctor's warnings and critical findings, by check; causes come first.
 
     Files, secrets and units are left to the command: this process may see only some of them.
+    The providers change too fast for this reading, and are checked with each page.
     """
     findings = look_twice(lambda: check_servers(services.settings))
+    return _by_check([each for each in findings if each.check.name != "providers"])
+
+
+def _by_check(findings: Sequence[Finding]) -> dict[Check, list[Finding]]:
     by_check = defaultdict(list)
     for finding in causes_first(findings):
         if finding.severity >= Severity.WARNING:

@@ -1,16 +1,19 @@
 """Providers: how each is doing; taking one out of use for a while, and back into it."""
 
 from contextlib import suppress
+from datetime import datetime
+from textwrap import shorten
 from typing import Annotated, Any, Final, Literal
 
 from fastapi import APIRouter, Form, Query, Request, Response
 
 from notify.config.types import parse_duration
 from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
+from notify.core.clock import site_now
 from notify.core.endpoints import ENDPOINTS_PROVIDER
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.runs import PERSON
-from notify.errors import StoreUnavailable
+from notify.errors import StoreUnavailable, UsageError
 from notify.limits import Mode, ProviderAccount
 from notify.lookup.providers import find_provider, provider_health
 from notify.web.console.access import Operator, Viewer
@@ -69,13 +72,19 @@ def list_providers(
 def ask_to_pause(
     request: Request, services: ServicesDep, user: Operator, channel: str, name: str
 ) -> Response:
-    find_provider(services.settings, name, channel)
-    others = [
-        each["provider"]
-        for each in provider_health(services.settings, services.stores.limits)
-        if each["channel"] == channel and each["provider"] != name and each["mode"] == "enabled"
-    ]
-    return render(request, "provider_pause.html", channel=channel, name=name, others=others)
+    rows = _health_of_channel(services, channel, name)
+    own, standbys = rows.pop(name), [each for each in rows.values() if each["mode"] == "enabled"]
+    failing = [e["provider"] for e in standbys if e["failing"] or e["breaker"] != "closed"]
+    return render(
+        request,
+        "provider_pause.html",
+        channel=channel,
+        name=name,
+        own=own,
+        why=own["by"].partition(" (")[2].removesuffix(")") if own["mode"] != "enabled" else "",
+        others=[each["provider"] for each in standbys if each["provider"] not in failing],
+        failing=failing,
+    )
 
 
 @router.post("/{channel}/{name}/pause")
@@ -86,15 +95,22 @@ def pause(
     channel: str,
     name: str,
     command: Annotated[Literal["disable", "drain"], Form()],
-    span: Annotated[Literal["10m", "30m", "2h", "8h", "1d", "7d"], Form()],
+    span: Annotated[Literal["unchanged", "10m", "30m", "2h", "8h", "1d", "7d"], Form()],
     why: Annotated[str, Form(pattern=r"\S", max_length=200)],
 ) -> Response:
-    find_provider(services.settings, name, channel)
-    record_action(request, f"providers {command}", f"{channel} {name}", f"for {span}: {why}")
-    by = "".join(filter(str.isprintable, f"{user.name} ({why})"))[:_MAX_BY]
+    own, seconds = _health_of_channel(services, channel, name)[name], None
+    if span != "unchanged":
+        seconds = parse_duration(span)
+    elif own["mode"] == "enabled":
+        raise UsageError(f"the provider {name} is in use again; pause it anew")
+    elif own["until"]:
+        seconds = max(1.0, (datetime.fromisoformat(own["until"]) - site_now()).total_seconds())
+    duration = "as long as before" if span == "unchanged" else span
+    record_action(request, f"providers {command}", f"{channel} {name}", f"for {duration}: {why}")
+    by = _with_reason(user.name, why)
     account, mode = ProviderAccount(channel=channel, provider=name), _MODES[command]
-    services.stores.limits.set_mode(account, mode, by=by, until_seconds=parse_duration(span))
-    return redirect("/providers", f"The provider {name} is {mode} for {span}.")
+    services.stores.limits.set_mode(account, mode, by=by, until_seconds=seconds)
+    return redirect("/providers", f"The provider {name} is {mode} for {duration}.")
 
 
 @router.post("/{channel}/{name}/enable")
@@ -106,3 +122,16 @@ def enable(
     account = ProviderAccount(channel=channel, provider=name)
     services.stores.limits.set_mode(account, "enabled", by=user.name[:_MAX_BY])
     return redirect("/providers", f"The provider {name} is enabled.")
+
+
+def _health_of_channel(services: Services, channel: str, name: str) -> dict[str, dict[str, Any]]:
+    """Returns the rows by provider. Raises ``NotFound`` unless the named one is among them."""
+    find_provider(services.settings, name, channel)
+    rows = provider_health(services.settings, services.stores.limits)
+    return {each["provider"]: each for each in rows if each["channel"] == channel}
+
+
+def _with_reason(author: str, why: str) -> str:
+    """Shortens the reason by whole words, until it fits beside the author."""
+    author, why = ("".join(filter(str.isprintable, each)) for each in (author[: _MAX_BY // 2], why))
+    return f"{author} ({shorten(why, _MAX_BY - len(author) - 3, placeholder='…')})"

@@ -4,6 +4,7 @@ from typing import Annotated, Final, Literal
 
 from fastapi import APIRouter, Query, Request, Response
 
+from notify.core.clock import site_now
 from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
 from notify.core.runs import PERSON
@@ -13,16 +14,23 @@ from notify.lookup.secrecy import is_secret
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.schedules.notices import begun_notices, with_suppressions
 from notify.schedules.planning import preview_from
+from notify.schedules.schedule import Schedule
 from notify.schedules.storage.recipient_index import recipient_key
-from notify.web.console.access import Operator, Support, Viewer
+from notify.schedules.waiting import waiting_occurrences
+from notify.web.console.access import Operator, Support, User, Viewer
 from notify.web.console.content import revealed
 from notify.web.console.names import read_names
 from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render, url
-from notify.web.services import ServicesDep
+from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/schedules")
 
 _NEXT_INSTANTS: Final = 5
+_STOPPED: Final = (
+    "What was waiting is cancelled, unless a provider is sending it right now."
+    " Missed runs will be skipped."
+)
+_HELD: Final = "Paused. If you resume it after its time, it is sent then, unless it has expired."
 
 
 @router.get("")
@@ -59,9 +67,15 @@ def show_schedule(request: Request, services: ServicesDep, user: Viewer, name: s
     if entry.schedule and entry.state == "active":
         instants = preview_from(entry.schedule, entry.position, _NEXT_INSTANTS)
     cancellation = services.stores.ledger.cancellation(f"{ID} {name}")
+    is_run = entry.schedule and entry.schedule.channel == PERSON and not entry.schedule.topic
+    person = recipient_key(entry.schedule) if entry.schedule and is_run else None
     return render(
         request,
         "schedule.html",
+        person=person,
+        names=read_names(services.stores, [person], ()),
+        waiting=waiting_occurrences(entry, services.stores.ledger, services.settings),
+        has_expired=_has_expired(entry.schedule),
         entry=entry,
         instants=instants,
         begun=begun_notices(schedules, [entry])[name],
@@ -85,9 +99,14 @@ def reveal(request: Request, services: ServicesDep, user: Support, name: str) ->
 
 @router.post("/{name}/pause")
 def pause(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
-    record_action(request, "schedule pause", services.schedules.get(name).name)
-    services.schedules.pause(name)
-    return redirect(url("/schedules", name), "Paused. Missed runs will be skipped.")
+    schedule = services.schedules.get(name).schedule
+    record_action(request, "schedule pause", name)
+    if schedule and schedule.for_many and schedule.origin != "once":  # It may have a batch.
+        _cancel(services, SCHEDULE, name, user)
+    else:
+        services.schedules.pause(name)
+    is_single = schedule and schedule.at
+    return redirect(url("/schedules", name), _HELD if is_single else f"Paused. {_STOPPED}")
 
 
 @router.post("/{name}/resume")
@@ -108,9 +127,18 @@ def ask_to_cancel(request: Request, services: ServicesDep, user: Operator, name:
 def cancel_schedule(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
     schedule = services.schedules.get(name).schedule
     kind = ID if schedule and schedule.origin == "once" else SCHEDULE
-    wanted = CancelRequest(kind=kind, value=name, by=user.name)
     record_action(request, "cancel", name, "a schedule")
-    report = cancel(services.stores, services.schedules, wanted, dry_run=False, search=False)
+    _cancel(services, kind, name, user)
     if kind == ID:
         return redirect(url("/notifications", name), "Cancelled. Its content was deleted.")
-    return redirect(url("/schedules", name), " ".join(["Cancelled.", *report.notes]))
+    return redirect(url("/schedules", name), f"Paused until somebody resumes it. {_STOPPED}")
+
+
+def _cancel(services: Services, kind: str, name: str, user: User) -> None:
+    wanted = CancelRequest(kind=kind, value=name, by=user.name)
+    cancel(services.stores, services.schedules, wanted, dry_run=False, search=False)
+
+
+def _has_expired(schedule: Schedule | None) -> bool:
+    expires_at = schedule.expires_at(schedule.at) if schedule and schedule.at else None
+    return expires_at is not None and expires_at <= site_now()

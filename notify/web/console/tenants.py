@@ -15,6 +15,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.errors import ConfigError, LedgerUnavailable, StoreUnavailable
 from notify.lookup.deliveries import Delivery, DeliveryAttempt, list_deliveries
+from notify.lookup.disabled_endpoints import disabled_endpoints
 from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.endpoints import Endpoints
 from notify.operations.tenants.tenants import Tenants
@@ -35,7 +36,8 @@ def list_tenants(
     request: Request, services: ServicesDep, user: Viewer, after: str | None = None
 ) -> Response:
     found, following = Tenants.on(services.stores, by="console").page(cursor=after, limit=PAGE_SIZE)
-    return render(request, "tenants.html", tenants=found, next=following)
+    disabled = [] if after else disabled_endpoints(services.stores)
+    return render(request, "tenants.html", tenants=found, next=following, disabled=disabled)
 
 
 @router.get("/{id}")

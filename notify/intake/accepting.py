@@ -64,7 +64,7 @@ class OnceScheduler(Protocol):
     """The interface for storing notifications for later, which ``notify.Schedules`` implements."""
 
     def plan_once(self, request: SendRequest, built: Notification, now: datetime) -> Any:
-        """Builds the one-off schedule for ``put_once``, without contacting a server.
+        """Builds the one-off schedule for ``put_all_once``, without contacting a server.
 
         Raises ``InvalidSchedule``.
         """
@@ -75,8 +75,8 @@ class OnceScheduler(Protocol):
         Also raises ``IdReused`` and ``LedgerUnavailable``.
         """
 
-    def put_once(self, schedule: Any, now: datetime) -> None:
-        """Stores a one-off schedule. Raises ``IdReused`` and ``LedgerUnavailable``."""
+    def put_all_once(self, planned: Sequence[tuple[Any, datetime]]) -> Sequence[IdReused | None]:
+        """Stores one-off schedules with their times of acceptance. Raises ``LedgerUnavailable``."""
 
     def end_if_cancelled(self, ids: Sequence[str]) -> None:
         """Ends the stored ones that a cancellation covers. Raises ``LedgerUnavailable``."""
@@ -267,12 +267,14 @@ def accept(
     scheduler: OnceScheduler,
     *,
     rate_limited: bool = True,
+    waits: bool = True,
 ) -> Allowance | None:
     """Publishes or schedules the submissions; afterwards each has its ``state``.
 
     As many are accepted, in order, as the key's rate allows; duplicates do not count. Returns what
     is left of the rate, or None if none applies. A test key's ids are remembered apart from live
-    ones, and nothing else happens for it. An operator has no key.
+    ones, and nothing else happens for it. An operator has no key. Unless it ``waits``, schedules
+    are safe only after the caller's own ``wait_for_disk``, which a repeat needs too.
     """
     if is_test := key is not None and key.test:
         admissions = admissions.for_test_keys
@@ -286,7 +288,7 @@ def accept(
         _backdate([each for each in repeats if each.admission.send_at is None], admissions)
         allowed = [each for each in new if each.error is None] + repeats
         _publish([each for each in allowed if each.schedule is None], publish)
-        _schedule([each for each in allowed if each.schedule is not None], scheduler)
+        _schedule([each for each in allowed if each.schedule is not None], scheduler, waits)
         new += (each for each in repeats if each.use is IdUse.LOST and each.schedule is not None)
     admissions.settle((each.admission, each.error is None) for each in new)
     for follower, first in followers:
@@ -450,18 +452,27 @@ def _publish(submissions: Sequence[Submission], publish: Publish) -> None:
             each.error = error
 
 
-def _schedule(submissions: Sequence[Submission], scheduler: OnceScheduler) -> None:
-    """Stores one-off schedules, and waits for Redis's disk once for all of them."""
+def _schedule(submissions: Sequence[Submission], scheduler: OnceScheduler, waits: bool) -> None:
+    """Stores one-off schedules, and perhaps waits for Redis's disk once for all of them."""
     try:
-        for each in submissions:
-            try:
-                scheduler.put_once(each.schedule, each.admission.at)
-            except IdReused:
-                each.error = IdReused(_REUSED)
-            except ShardUnavailable as error:
-                each.error = error
-        if any(each.error is None for each in submissions):
+        _put(submissions, scheduler)
+        if waits and any(each.error is None for each in submissions):
             scheduler.wait_for_disk()
     except LedgerUnavailable as error:
         for each in submissions:
             each.error = each.error or error
+
+
+def _put(submissions: Sequence[Submission], scheduler: OnceScheduler) -> None:
+    planned = [(each.schedule, each.admission.at) for each in submissions]
+    try:
+        errors = scheduler.put_all_once(planned) if planned else []
+    except ShardUnavailable as error:
+        if len(submissions) == 1:
+            submissions[0].error = error
+            return
+        for each in submissions:  # The ids on the other shards are still accepted.
+            _put([each], scheduler)
+    else:
+        for each, refusal in zip(submissions, errors, strict=True):
+            each.error = IdReused(_REUSED) if refusal else each.error

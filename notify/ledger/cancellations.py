@@ -227,20 +227,20 @@ class Cancellation:
 class CancellationSteps(LedgerBase):
     """Stores, lists and lifts cancellations."""
 
-    def cancel(self, cancellation: Cancellation) -> None:
+    def cancel(self, *cancellations: Cancellation) -> None:
         """Makes workers archive the notifications that match, instead of sending them.
 
-        The cancellation is added to an earlier one with the same selector.
+        Each cancellation is added to an earlier one with the same selector.
         """
-        total, seen = cancellation, ["", ""]
-        while True:
-            stored = self._logged(CANCEL, total, cancellation.by, *seen)
-            lacks_replicas = self.partitions.replicate("a cancellation", stored)
-            if not stored.reply:
-                break
-            total, (now, *seen) = cancellation, stored.reply
-            for earlier in read_entries([cancellation.selector], seen):
-                total = total.added_to(earlier, instant(now))
+        pending, lacks_replicas = [(each, each, ["", ""]) for each in cancellations], None
+        while pending:
+            stored = [self._logged(CANCEL, total, own.by, *seen) for own, total, seen in pending]
+            lacks_replicas = self.partitions.replicate("a cancellation", *stored)
+            pending = [
+                (own, _added_to_stored(own, *command.reply), command.reply[1:])
+                for (own, _, _), command in zip(pending, stored, strict=True)
+                if command.reply
+            ]
         if lacks_replicas:
             raise LedgerUnavailable(
                 "Redis: the cancellation is in force, but a failover could lose it:"
@@ -311,6 +311,12 @@ class CancellationSteps(LedgerBase):
     ) -> Command[Any]:
         arguments = *script_arguments(cancellation.selector, cancellation.to_json()), by, *more
         return script.command([self._cancelled, log_key(self._prefix)], arguments)
+
+
+def _added_to_stored(cancellation: Cancellation, now: str, *stored: str) -> Cancellation:
+    for earlier in read_entries([cancellation.selector], stored):
+        cancellation = cancellation.added_to(earlier, instant(now))
+    return cancellation
 
 
 def selectors(

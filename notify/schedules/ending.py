@@ -5,19 +5,20 @@ state, an interrupted ending can be repeated, and a copy that a beat has just pu
 """
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Final
+from typing import Any, Final
 
 from notify.core.outcomes import Reason
 from notify.errors import ShardUnavailable
 from notify.ledger import Cancellation
 from notify.ledger.cancellations import ID, SCHEDULE, AcceptedAs, selectors
+from notify.redis_client.connection import Command
 from notify.schedules.failed.letters import unqueued
 from notify.schedules.schedule import Schedule, firing_labels
 from notify.schedules.storage.entry import Entry
-from notify.schedules.storage.entry_store import EntryStore
+from notify.schedules.storage.entry_store import EntryStore, chunks
 from notify.schedules.storage.recipient_index import recipient_key
 
 _WAIT_FOR_SHARD: Final = 10.0
@@ -32,17 +33,33 @@ def end_cancelled(
     mistake, so those stay stored as ``cancelled`` until their times, for ``restore_cancelled``.
     Raises ``LedgerUnavailable``.
     """
+    end_each_cancelled(schedules, entries, lambda _: cancellation)
+
+
+def end_each_cancelled(
+    schedules: EntryStore, entries: Iterable[Entry], cancellation: Callable[[Entry], Cancellation]
+) -> None:
+    """Like ``end_cancelled``, for entries with cancellations of their own."""
 
     def change(entry: Entry) -> Entry | None:
         if entry.schedule is None:
             return None
-        return replace(entry, score=None) if cancellation.kind == ID else entry.as_cancelled()
+        return (
+            replace(entry, score=None) if cancellation(entry).kind == ID else entry.as_cancelled()
+        )
 
-    for entry in entries:
+    def record(entry: Entry) -> Command[Any]:
         assert entry.schedule is not None and entry.schedule.at is not None
-        ending = Reason.CANCELLED, str(cancellation), datetime.now(UTC)
-        schedules.ledger.end_unqueued(*unqueued(schedules, entry, entry.schedule.at, *ending))
-        schedules.update(entry.name, change)
+        ending = Reason.CANCELLED, str(cancellation(entry)), datetime.now(UTC)
+        ended = unqueued(schedules, entry, entry.schedule.at, *ending)
+        return schedules.ledger.end_unqueued_command(*ended)
+
+    for chunk in chunks(entries):
+        schedules.ledger.partitions.execute(*map(record, chunk))
+        changed = [*filter(None, map(change, chunk))]
+        for entry, is_written in zip(changed, schedules.write(changed), strict=True):
+            if not is_written:
+                schedules.update(entry.name, change)
 
 
 def restore_cancelled(

@@ -7,7 +7,6 @@ affect it. Nothing here needs a server.
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
-from functools import partial
 from typing import Any, Final
 
 from pydantic import ValidationError
@@ -126,18 +125,17 @@ def read_once(
         raise InvalidSchedule(FieldProblem(error.field, error.problem)) from None
     grace = JUST_PASSED + ALL_ZONES if values.get("local_time") else JUST_PASSED
     if at is not None and now - grace <= at <= now:
-        values = {**values, "at": now + TICK}
-    read = partial(read_schedule, settings, templates, id, origin="once", now=now)
-    schedule = read(values)
+        values = {**values, "at": (at := now + TICK)}
+    lifetime = (expires_at - at).total_seconds() if expires_at and at else None
+    if lifetime is not None and lifetime > 0:
+        values = {**values, "expires_after": lifetime}
+    schedule = read_schedule(settings, templates, id, values, origin="once", now=now)
     if schedule.at is None:
         raise InvalidSchedule(FieldProblem("at", "is missing"))
     if schedule.at > now + _MAX_AHEAD:
         raise InvalidSchedule(FieldProblem("at", "is more than five years ahead"))
-    if expires_at is not None:
-        seconds = (expires_at - schedule.at).total_seconds()
-        if seconds <= 0:
-            raise InvalidSchedule(FieldProblem("expires_at", "must be after the scheduled time"))
-        schedule = read({**values, "expires_after": seconds})
+    if lifetime is not None and lifetime <= 0:
+        raise InvalidSchedule(FieldProblem("expires_at", "must be after the scheduled time"))
     return rendered(schedule, templates)
 
 

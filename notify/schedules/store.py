@@ -173,24 +173,42 @@ class Schedules(EntryStore):
 
     def put_once(self, schedule: Schedule, now: datetime) -> None:
         """Stores what ``read_once`` returned. It is safe only after ``wait_for_disk``."""
+        if error := self.put_all_once([(schedule, now)])[0]:
+            raise error
+
+    def put_all_once(self, planned: Sequence[tuple[Schedule, datetime]]) -> list[IdReused | None]:
+        """Like ``put_once`` for each schedule and its time of acceptance, in a few round trips."""
         check_can_keep(self._shared, self.settings.redis)
-        record = self.ledger.record(schedule.name)
-        if record and record.step and record.step.reason == Reason.CANCELLED:
-            raise IdReused("id: was cancelled, and stays used; take another")
-        if schedule.channel == PERSON and schedule.rendered:
-            self._keep_workflow(schedule.template or "", schedule.rendered.version)
-        (zoned,), request = self.in_persons_zones([schedule]), self._identity(schedule)
-        # An erasure deletes the history.
-        if record and record.is_lost and (lost_send_time(record.attempts) or not record.attempts):
-            put_again(self, zoned, request, record)
-        elif not self.write_request(new_entry(zoned, Position(watermark=now)), request):
-            try:
-                entry = self.get(schedule.name)
-            except NotFound:  # It has just been fired or cancelled.
-                return
+        schedules = [each for each, _ in planned]
+        records = self.ledger.records([each.name for each in schedules])
+        runs = (each for each in schedules if each.channel == PERSON)
+        for name, version in {(e.template or "", e.rendered.version) for e in runs if e.rendered}:
+            self._keep_workflow(name, version)
+        errors: list[IdReused | None] = [None] * len(planned)
+        new, requests = dict[int, Entry](), dict[str, RequestIdentity]()
+        for number, zoned in enumerate(self.in_persons_zones(schedules)):
+            (schedule, now), record = planned[number], records.get(zoned.name)
+            if record and record.step and record.step.reason == Reason.CANCELLED:
+                errors[number] = IdReused("id: was cancelled, and stays used; take another")
+            # An erasure deletes the history.
+            elif (
+                record
+                and record.is_lost
+                and (lost_send_time(record.attempts) or not record.attempts)
+            ):
+                put_again(self, zoned, self._identity(schedule), record)
+            else:
+                new[number] = new_entry(zoned, Position(watermark=now))
+                requests.setdefault(zoned.name, self._identity(schedule))
+        written = self.write(new.values(), replicated=True, event="started", requests=requests)
+        taken = [number for number, was_free in zip(new, written, strict=True) if not was_free]
+        for number, entry in zip(taken, self.read([new[each].name for each in taken]), strict=True):
+            if entry.score is None and not entry.meta:  # It has just been fired or cancelled.
+                continue
             stored, offset = entry.schedule, entry.position.offset
-            if stored is None or not once.is_repeat(stored, schedule, now, offset):
-                raise IdReused("id: is in use, for another time or with other content")
+            if stored is None or not once.is_repeat(stored, *planned[number], offset):
+                errors[number] = IdReused("id: is in use, for another time or with other content")
+        return errors
 
     def end_if_cancelled(self, ids: Sequence[str]) -> None:
         """Ends the waiting ``send_at``s among these that a cancellation covers."""

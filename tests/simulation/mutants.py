@@ -273,7 +273,7 @@ SCHEDULE_MUTANTS = {
 }
 SEQUENCE_MUTANTS = {
     "a-repeat-completes-nothing": Mutant(
-        "notify.intake.sequences.starting", "self._complete(self._own(plan), people)", "pass"
+        "notify.intake.sequences.starting", "self._missing_steps(plan, people)", "[]"
     ),
     "a-repeat-outlasts-the-claims": Mutant(
         "notify.intake.sequences.starting",

@@ -8,7 +8,8 @@ erasure that came in between covers the steps that it adds.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Final, NamedTuple
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
 
 from notify.core.clock import site_now
 from notify.core.person import Person, person_key
@@ -20,6 +21,8 @@ from notify.intake.sequences.steps import StepBuilder
 from notify.ledger.admissions import Allowance, IdUse
 from notify.ledger.cancellations import ID
 from notify.stores import Stores
+
+_T = TypeVar("_T")
 
 # A repeat leaves out a step that would expire while it is being published.
 _MARGIN: Final = timedelta(seconds=5)
@@ -63,7 +66,16 @@ class SequenceStart:
         Raises what ``StepBuilder`` raises, ``IdReused`` and ``RateExceeded``, with nothing stored.
         After ``Unavailable`` or ``PublishError``, a repeat completes the sequence.
         """
+        (result,) = store_sequences([self])
+        if isinstance(result, Exception):
+            raise result
+        self.builder.scheduler.wait_for_disk()
+        return result
+
+    def begin(self) -> tuple[StartedSequence, list[Submission]]:
+        """Stores the plan unless its id has one, and returns the steps that are to be accepted."""
         plan, people = self._read()
+        warnings = self._warnings(people)
         if plan is None:
             new, submissions = self._plan(people, _start_time())
             if first_start := self._earlier_start(submissions):
@@ -72,10 +84,21 @@ class SequenceStart:
                 self._take_tokens(len(submissions))
             plan = self.stores.sequences.add(new, self.builder.settings.retention(PERSON))
             if plan == new and not first_start:
-                self._accept(submissions)
-                return StartedSequence(plan, warnings=self._warnings(people))
-        self._complete(self._own(plan), people)
-        return StartedSequence(plan, is_duplicate=True, warnings=self._warnings(people))
+                return StartedSequence(plan, warnings=warnings), submissions
+        repeated = StartedSequence(self._own(plan), is_duplicate=True, warnings=warnings)
+        return repeated, self._missing_steps(plan, people)
+
+    def finish(
+        self, started: StartedSequence, submissions: Sequence[Submission]
+    ) -> StartedSequence:
+        """Raises the first error of the accepted steps."""
+        for each in submissions:
+            if each.refusal and not self._was_just_ended(each):
+                raise each.refusal.with_id(started.plan.id)
+        if started.is_duplicate:
+            # A cancellation that came while a step was missing may expire before the step's time.
+            self.builder.scheduler.end_if_cancelled([each.id for each in submissions])
+        return started
 
     def _warnings(self, people: Mapping[str, Person]) -> tuple[str, ...]:
         """Names the roles of people who are not stored. They may be by the time of their step."""
@@ -144,8 +167,8 @@ class SequenceStart:
             if allowance.granted < count:
                 raise rate_exceeded(key, allowance)
 
-    def _complete(self, plan: SequencePlan, people: Mapping[str, Person]) -> None:
-        """Submits the steps of a stored plan again, as far as they could still be sent."""
+    def _missing_steps(self, plan: SequencePlan, people: Mapping[str, Person]) -> list[Submission]:
+        """Builds the steps of a stored plan again, as far as they could still be sent."""
         erased = {key for key, each in people.items() if each.erased_since(plan.started_at)}
         now, retention = site_now() + _MARGIN, self.builder.settings.retention(PERSON)
         submissions = [
@@ -155,19 +178,7 @@ class SequenceStart:
             if now < completable_until(step, retention)
         ]
         self.check(submissions)
-        self._accept(submissions)
-        # A cancellation that came while a step was missing may expire before the step's time.
-        self.builder.scheduler.end_if_cancelled([each.id for each in submissions])
-
-    def _accept(self, submissions: Sequence[Submission]) -> None:
-        builder, admissions = self.builder, self.stores.admissions
-        scheduler = builder.scheduler
-        accept(submissions, builder.key, admissions, self.publish, scheduler, rate_limited=False)
-        for each in submissions:
-            if each.refusal and not self._was_just_ended(each):
-                raise each.refusal.with_id(builder.request.id)
-        if not any(e.schedule and not (e.is_duplicate or e.refusal) for e in submissions):
-            scheduler.wait_for_disk()  # for the plan
+        return submissions
 
     def _was_just_ended(self, refused: Submission) -> bool:
         """Whether a step's id is only in use because an ending has cancelled it meanwhile."""
@@ -175,6 +186,35 @@ class SequenceStart:
             return False
         found = self.stores.ledger.cancellations(f"{ID} {refused.id}").values()
         return any(each.before >= refused.admission.at for each in found)
+
+
+def store_sequences(starts: Sequence[SequenceStart]) -> list[StartedSequence | Exception]:
+    """Like ``run`` for each start of one key, with the round trips for their steps shared.
+
+    The results are safe only after ``wait_for_disk``, also those of repeats.
+    """
+    begun: list[tuple[StartedSequence, list[Submission]] | Exception] = []
+    for start in starts:
+        # After an outage, each of the others would wait for the same timeout.
+        is_down = begun and type(begun[-1]) is LedgerUnavailable
+        begun.append(begun[-1] if is_down else attempt(start.begin))
+    steps = [step for each in begun if not isinstance(each, Exception) for step in each[1]]
+    if steps:
+        first, admissions = starts[0], starts[0].stores.admissions
+        key, scheduler = first.builder.key, first.builder.scheduler
+        accept(steps, key, admissions, first.publish, scheduler, rate_limited=False, waits=False)
+    return [
+        each if isinstance(each, Exception) else attempt(partial(start.finish, *each))
+        for start, each in zip(starts, begun, strict=True)
+    ]
+
+
+def attempt(work: Callable[[], _T]) -> _T | Exception:
+    """Returns any error, because even a bug that one request meets must not fail the others."""
+    try:
+        return work()
+    except Exception as error:
+        return error
 
 
 def completable_until(step: PlannedStep, retention: float) -> datetime:

@@ -19,10 +19,10 @@ from notify.core.sequences import (
 )
 from notify.errors import SequenceCancelled
 from notify.lookup.sequence_status import SequenceStatus, sequence_status
-from notify.operations.cancelling.by_id import cancel_id
+from notify.operations.cancelling.by_id import cancel_ids
 from notify.operations.cancelling.digest_item import leaves_its_digest
 from notify.operations.cancelling.full_redis import unless_full
-from notify.schedules.ending import end_cancelled
+from notify.schedules.ending import end_each_cancelled
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 
@@ -103,12 +103,13 @@ def _stop(
     plan: SequencePlan, steps: Iterable[PlannedStep], stores: Stores, schedules: Schedules, by: str
 ) -> None:
     """Cancels steps, the latest first, and deletes the content of those that wait."""
-    ledger = stores.ledger
-    for step in sorted((e for e in steps if not e.overdue), key=lambda e: e.at, reverse=True):
-        id = plan.step_id(step)
-        cancellation = cancel_id(id, ledger, stores.settings, by=by, due=step.at)
-        if stored := [each for each in schedules.read([id]) if each.schedule]:
-            with unless_full([]):
-                end_cancelled(schedules, stored, cancellation)
-        elif joined := ledger.digests.membership(id):
+    ordered = sorted((e for e in steps if not e.overdue), key=lambda e: e.at, reverse=True)
+    ledger, due = stores.ledger, {plan.step_id(each): each.at for each in ordered}
+    made = cancel_ids(due, ledger, stores.settings, by=by)
+    entries = schedules.read([*made])
+    with unless_full([]):
+        stored = (each for each in entries if each.schedule)
+        end_each_cancelled(schedules, stored, lambda entry: made[entry.name])
+    for id in (each.name for each in entries if not each.schedule):
+        if joined := ledger.digests.membership(id):
             leaves_its_digest(id, joined, ledger, dry_run=False)

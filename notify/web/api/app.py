@@ -24,6 +24,7 @@ from notify.web.api import (
     receipts,
     schedules,
     sending,
+    sequence_starts,
     sequences,
     suppressions,
     templates,
@@ -89,6 +90,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(topics.router)
     app.include_router(broadcasts.router)
     app.include_router(schedules.router)
+    app.include_router(sequence_starts.router)
     app.include_router(sequences.router)
     app.include_router(links.router)
     app.include_router(inbox.router)

@@ -15,7 +15,7 @@ from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRe
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
 from notify.web.api.people_models import PersonFields, PreferenceChanges, TenantFields, TextFields
 from notify.web.api.schedule_models import NewSchedule
-from notify.web.api.sequence_models import NewSequence
+from notify.web.api.sequence_models import NewSequence, NewSequenceBatch
 
 MAX_BODY: Final = 10_000_000
 # Meta posts up to 3 MB.
@@ -36,10 +36,9 @@ def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     """Returns the limits of the route whose body is ``model``."""
     if model in (NewNotification, NewBroadcast, NewEvent, NewSchedule, NewSequence, PreviewRequest):
         return _notification_limits(settings)
-    if model is NewBatch:
-        rows = RowLimits(
-            field="notifications", count=MAX_BATCH, each=_notification_limits(settings)
-        )
+    if model in (NewBatch, NewSequenceBatch):
+        (field,) = model.model_fields
+        rows = RowLimits(field=field, count=MAX_BATCH, each=_notification_limits(settings))
         return BodyLimits(size=MAX_BODY, values=MAX_BODY // 2, rows=rows)
     if model is AlertGroup:
         rows = RowLimits(field="alerts", count=MAX_ALERTS, each=_notification_limits(settings))

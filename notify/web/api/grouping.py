@@ -25,25 +25,34 @@ class GroupCommit:
         self._latest: dict[Hashable, asyncio.Task[Any]] = {}
 
     async def join(
-        self, kind: Hashable, item: _Item, commit: Callable[[list[_Item]], _Result]
+        self,
+        kind: Hashable,
+        item: _Item,
+        commit: Callable[[list[_Item]], _Result],
+        patience: float = _MAX_WAIT,
     ) -> _Result:
         """Adds the item to the open group of its kind, and returns or raises the group's result.
 
-        The ``commit`` of the group's first item is called in a thread, with all its items.
+        The ``commit`` of the group's first item is called in a thread, with all its items. That
+        happens when the previous group has ended, or else after ``patience`` seconds.
         """
         if kind not in self._open:
             self._open[kind] = []
             after = self._latest.get(kind)
-            self._latest[kind] = asyncio.create_task(self._commit(kind, commit, after))
+            self._latest[kind] = asyncio.create_task(self._commit(kind, commit, after, patience))
         self._open[kind].append(item)
         result: _Result = await asyncio.shield(self._latest[kind])
         return result
 
     async def _commit(
-        self, kind: Hashable, commit: Callable[[list[Any]], Any], after: asyncio.Task[Any] | None
+        self,
+        kind: Hashable,
+        commit: Callable[[list[Any]], Any],
+        after: asyncio.Task[Any] | None,
+        patience: float,
     ) -> Any:
         if after and not after.done():
-            await asyncio.wait([after], timeout=_MAX_WAIT)
+            await asyncio.wait([after], timeout=patience)
         try:
             return await run_in_threadpool(commit, self._open.pop(kind))
         finally:

@@ -73,8 +73,9 @@ def _complete(document: dict[str, Any]) -> None:
             field.get("anyOf", [field])[0].update(constraints)
 
     # A batch's items are validated one by one, so pydantic describes them with a copy.
-    items = {"$ref": "#/components/schemas/NewNotification"}
-    schemas["NewBatch"]["properties"]["notifications"]["items"] = items
+    for batch, item in (("NewBatch", "NewNotification"), ("NewSequenceBatch", "NewSequence")):
+        (rows,) = schemas[batch]["properties"].values()
+        rows["items"] = {"$ref": f"#/components/schemas/{item}"}
     _name_constants(schemas)
 
     # OpenAPI Generator confuses a bare string with the nullable ones, and makes pointers of these.

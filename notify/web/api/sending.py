@@ -1,14 +1,14 @@
 """``POST /v1/notifications``, and its batch."""
 
 import math
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 from fastapi.concurrency import run_in_threadpool
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 
 from notify.errors import NotifyError, RateExceeded
 from notify.intake.accepting import Submission
@@ -89,7 +89,7 @@ def written_at(request: Request) -> datetime | None:
     raise ProblemError("malformed", problem, parameter=_WRITTEN_AT)
 
 
-def _id_from_header(request: Request) -> str | None:
+def id_from_header(request: Request) -> str | None:
     if (text := header(request, b"idempotency-key")) is None:
         return None
     # The IETF's draft puts the value in quotes; most clients do not.
@@ -101,7 +101,7 @@ def _id_from_header(request: Request) -> str | None:
 
 def given_id(id: str | None, request: Request) -> str | None:
     """Returns the id from the body or from ``Idempotency-Key``, which must agree."""
-    from_header = _id_from_header(request)
+    from_header = id_from_header(request)
     if from_header and id is not None and full_id(request.auth, id) != from_header:
         raise ProblemError(
             "malformed",
@@ -180,22 +180,41 @@ router.add_api_route(
 )
 
 
+def batch_responses(model: type[BaseModel]) -> dict[int | str, dict[str, Any]]:
+    """Documents the statuses that ``set_batch_status`` chooses."""
+    return {
+        207: {"model": model, "description": "Some were refused."},
+        422: {
+            "model": model,
+            "description": "All were refused; or, as a problem, the body is invalid.",
+            "content": {"application/json": {}} | documented()[422]["content"],
+        },
+        503: {"model": model, "description": "None was accepted; send them again later."},
+    }
+
+
+def set_batch_status(
+    response: Response,
+    accepted: int,
+    problems: Sequence[Problem | None],
+    too_fast: RateExceeded | None,
+) -> None:
+    """Changes the response's status if any of a batch's items has a problem."""
+    if any(problems):
+        retryable = any(each and each.retryable for each in problems)
+        response.status_code = 207 if accepted else 503 if retryable else 422
+        if retryable:
+            seconds = too_fast.retry_after if too_fast else RETRY_AFTER
+            response.headers["Retry-After"] = str(math.ceil(seconds))
+
+
 @router.post(
     "/batch",
     status_code=202,
     response_description="All were accepted.",
     openapi_extra={"parameters": TIMED_SEND_PARAMETERS},
     response_model_exclude_none=True,
-    responses=documented([*BODY_PROBLEMS, "too-fast"])
-    | {
-        207: {"model": BatchAnswer, "description": "Some were refused."},
-        422: {
-            "model": BatchAnswer,
-            "description": "All were refused; or, as a problem, the body is invalid.",
-            "content": {"application/json": {}} | documented()[422]["content"],
-        },
-        503: {"model": BatchAnswer, "description": "None was accepted; send them again later."},
-    },
+    responses=documented([*BODY_PROBLEMS, "too-fast"]) | batch_responses(BatchAnswer),
 )
 def send_batch(
     batch: NewBatch, key: SendKey, services: ServicesDep, request: Request, response: Response
@@ -205,7 +224,7 @@ def send_batch(
     With `Idempotency-Key: KEY`, those without an id get `KEY:1`, `KEY:2`, … by their position, so
     that the whole request can be repeated.
     """
-    prefix, written = _id_from_header(request), written_at(request)
+    prefix, written = id_from_header(request), written_at(request)
 
     def submit_row(number: int, row: Any) -> Submission | Problem:
         try:
@@ -230,10 +249,5 @@ def send_batch(
     too_fast = next((e.error for e in submissions if isinstance(e.error, RateExceeded)), None)
     if too_fast and allowance and not (allowance.granted or answer.accepted):
         raise too_fast
-    if answer.refused:
-        retryable = any(each.problem and each.problem.retryable for each in answer.results)
-        response.status_code = 207 if answer.accepted else 503 if retryable else 422
-        if retryable:
-            seconds = too_fast.retry_after if too_fast else RETRY_AFTER
-            response.headers["Retry-After"] = str(math.ceil(seconds))
+    set_batch_status(response, answer.accepted, [e.problem for e in answer.results], too_fast)
     return answer

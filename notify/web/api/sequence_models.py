@@ -3,13 +3,22 @@
 from datetime import datetime
 from typing import Annotated, Any, Self
 
-from pydantic import BeforeValidator, ConfigDict, Field
+from pydantic import BeforeValidator, ConfigDict, Field, SkipValidation
 
 from notify.core.record import Result, State
 from notify.core.sequences import MAX_SEQUENCE_LABELS, MAX_STEPS, SequenceState
 from notify.lookup.sequence_status import SequenceStatus
 from notify.web.api.inputs import TenantId, empty_as_map, integer_as_text
-from notify.web.api.models import LabelsField, Priority, Variables, _Answer, _at_most, _Request
+from notify.web.api.models import (
+    MAX_BATCH,
+    LabelsField,
+    Priority,
+    Problem,
+    Variables,
+    _Answer,
+    _at_most,
+    _Request,
+)
 
 _PersonId = Annotated[str, BeforeValidator(integer_as_text)]
 
@@ -115,3 +124,23 @@ class AcceptedSequence(SequenceSummary):
     """Whether the same request was accepted before. The times are those of that first request."""
     warnings: list[str] = Field(default_factory=list)
     """What may keep a step from arriving, such as a role that names no stored person."""
+
+
+class NewSequenceBatch(_Request):
+    """Sequences that are started or refused one by one."""
+
+    sequences: list[SkipValidation[NewSequence]] = Field(min_length=1, max_length=MAX_BATCH)
+
+
+class SequenceBatchItem(_Answer):
+    """The result for one start: a `sequence`, or a `problem`."""
+
+    sequence: AcceptedSequence | None = None
+    problem: Problem | None = None
+
+
+class SequenceBatchAnswer(_Answer):
+    accepted: int
+    refused: int
+    results: list[SequenceBatchItem]
+    """In the order of the request."""

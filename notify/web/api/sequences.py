@@ -1,86 +1,29 @@
-"""``/v1/sequences``: starts a list of workflows with times, looks it up, and ends it."""
+"""``/v1/sequences``: looks a sequence up, and ends it. ``sequence_starts`` starts it."""
 
 from functools import partial
 from typing import Final
 
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter
 
 from notify.config.api_keys import ApiKey
 from notify.core.sequences import AcknowledgedBy, SequencePlan
 from notify.errors import LedgerUnavailable, NotFound, SequenceCancelled
-from notify.intake.keyed_requests import note_refusals
 from notify.intake.permissions import id_from_text
-from notify.intake.publishing import publish
-from notify.intake.sequences.request import SequenceRequest, normalize
-from notify.intake.sequences.starting import SequenceStart
-from notify.intake.sequences.steps import StepBuilder
 from notify.lookup.sequence_status import (
     archived_plan,
     find_plan,
     sequence_status,
-    status_at_start,
 )
 from notify.operations.sequences import ending
 from notify.web.api.access import KeyedRoute, ReadKey, SendKey
-from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import ProblemError, documented
-from notify.web.api.rates import report_rate
-from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, given_id
-from notify.web.api.sequence_models import AcceptedSequence, NewSequence, SequenceSummary
-from notify.web.api.tracing import accepting
+from notify.web.api.sequence_models import SequenceSummary
 from notify.web.api.tracking import NotificationId
 from notify.web.services import ArchiveSlot, Services, ServicesDep
 
 router = APIRouter(prefix="/v1/sequences", tags=["sequences"], route_class=KeyedRoute)
 
 _PROBLEMS: Final = ("not-found", "ledger-unavailable")
-
-
-@router.post(
-    "",
-    status_code=202,
-    response_description="Accepted. `Location` is where to look it up.",
-    openapi_extra={"parameters": SEND_PARAMETERS},
-    responses={
-        200: {"model": AcceptedSequence, "description": "It was accepted before."},
-        **documented([*SEND_PROBLEMS, "id-reused"]),
-    },
-)
-def start_sequence(
-    new: NewSequence, key: SendKey, services: ServicesDep, request: Request, response: Response
-) -> AcceptedSequence:
-    """Plans the steps of a sequence, and stores each as a run. A step for a topic needs the scope
-    `broadcast`, and each step counts towards the key's rate.
-
-    Give an id, and retry the request after a timeout or a retryable problem. Until it succeeds,
-    only some of the steps may be stored. A repeat changes no time, and sends no step twice.
-    """
-    new.id = given_id(new.id, request)
-    wanted = SequenceRequest(**{name: value for name, value in new if value is not None})
-    wanted = normalize(wanted, key, services.settings)
-    with accepting(request) as acceptance:
-        acceptance.id = wanted.id
-        start = SequenceStart(
-            builder=StepBuilder(
-                request=wanted,
-                key=key,
-                settings=services.settings,
-                templates=services.templates,
-                scheduler=services.schedules,
-                trace=acceptance.trace,
-            ),
-            stores=services.stores,
-            publish=partial(publish, services, key.name),
-            check=partial(note_refusals, services, key),
-            on_allowance=lambda left: response.headers.update(report_rate(request, left)),
-        )
-        plan, is_duplicate, warnings = start.preview() if key.test else start.run()
-    response.status_code = 200 if is_duplicate else 202
-    response.headers["Location"] = f"{path_prefix(request)}{router.prefix}/{plan.id}"
-    if not is_duplicate:
-        return AcceptedSequence.of(status_at_start(plan), duplicate=False, warnings=warnings)
-    status = sequence_status(plan, services.stores, services.schedules, services.repeats.archived)
-    return AcceptedSequence.of(status, duplicate=True, warnings=warnings)
 
 
 @router.post(

@@ -21,6 +21,7 @@ from notify.web.api.body_limits import UNEXPECTED_BODY
 from notify.web.api.fastapi_internals import body_model, query_names
 from notify.web.api.inputs import read_row
 from notify.web.api.models import NewBatch
+from notify.web.api.sequence_models import NewSequenceBatch
 
 _AFFIXES: Final = re.compile(r"(?:x|filter|where|for|only)?(.{2,}?)(?:uuid|id|key|slug)?s?")
 _SYNONYMS: Final = {
@@ -106,7 +107,7 @@ class StrayParameters:
                 for name, value in fields.items()
                 if not is_copy or _meaning(name) in ("tenant", "dryrun", *self._places)
             ]
-        if len(strays) > 8 or (strays and isinstance(body, NewBatch)):
+        if len(strays) > 8 or (strays and _batch_rows(body)):
             await run_in_threadpool(self._judge, strays, request, body)
         elif strays:
             self._judge(strays, request, body)
@@ -137,10 +138,7 @@ class StrayParameters:
             _meaning(n): value for n, value in request.query_params.items() if n in self._query
         }
         in_url = self._in_path(request) | query
-        rows = (
-            map(read_row, body.notifications) if isinstance(body, NewBatch) else [dict(body or {})]
-        )
-        for row in rows:
+        for row in map(read_row, _batch_rows(body) or [dict(body or {})]):
             if isinstance(row, dict):
                 yield {_meaning(name): value for name, value in row.items()} | in_url
 
@@ -161,9 +159,15 @@ class StrayParameters:
             return f"would be ignored here; {self._places[word]}"
         if word == "dryrun":
             return "is not supported; to try a request without its effect, use a test key"
-        if isinstance(body, NewBatch):
+        if _batch_rows(body):
             return "would be ignored here; a batch takes fields only in its items"
         return "cannot narrow this request, which acts on all that its path and body name"
+
+
+def _batch_rows(body: Any) -> Sequence[Any]:
+    if isinstance(body, NewSequenceBatch):
+        return body.sequences
+    return body.notifications if isinstance(body, NewBatch) else ()
 
 
 def _changes_nothing(word: str, value: Any, applied: Mapping[str, Any]) -> bool:

@@ -32,7 +32,13 @@ from notify_client.results import (
     Suppression,
 )
 from notify_client.schedules import EarlyOccurrence, Occurrence, Schedule
-from notify_client.sequences import AcceptedSequence, Acknowledgement, SequenceStatus, StepStatus
+from notify_client.sequences import (
+    AcceptedSequence,
+    Acknowledgement,
+    NewSequence,
+    SequenceStatus,
+    StepStatus,
+)
 from notify_client.tenants import Account, Tenant, TenantTexts
 from notify_client.topics import BroadcastStatus, MissedRun
 
@@ -65,6 +71,7 @@ __all__ = [
     "InvalidRequest",
     "Links",
     "MissedRun",
+    "NewSequence",
     "NotAllowed",
     "NotFound",
     "Notification",

@@ -189,6 +189,7 @@ class AsyncClient(_Threaded[Client]):
     missed_runs = _iterated(Client.missed_runs)
     cancel_broadcast = _awaited(Client.cancel_broadcast)
     start_sequence = _awaited(Client.start_sequence)
+    start_sequences = _awaited(Client.start_sequences)
     sequence = _awaited(Client.sequence)
     cancel_sequence = _awaited(Client.cancel_sequence)
     preview = _awaited(Client.preview)

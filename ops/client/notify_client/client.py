@@ -26,7 +26,7 @@ from notify_client.previews import Preview, PreviewFields
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, AcceptedEmail, Content, Status, Suppression
 from notify_client.schedules import Schedules
-from notify_client.sequences import AcceptedSequence, SequenceFields, SequenceStatus
+from notify_client.sequences import AcceptedSequence, NewSequence, SequenceFields, SequenceStatus
 from notify_client.tenants import Tenants
 from notify_client.topics import BroadcastFields, BroadcastStatus, MissedRun, Topics, as_list
 from notify_client.transport import Transport, all_items
@@ -165,10 +165,20 @@ class Client:
         gets a random one, which every retry uses. An error has it as ``id``.
         """
         new: dict[str, Any] = {**fields, "sequence": sequence, "variables": variables or {}}
-        new["person"] = person_id(person, "person")
-        if isinstance(roles := new.get("roles"), Mapping):
-            new["roles"] = {role: person_id(each, f"roles/{role}") for role, each in roles.items()}
-        return AcceptedSequence.from_json(self._post_encoded("/sequences", encode(new)))
+        encoded = _encode_start(new | {"person": person})
+        return AcceptedSequence.from_json(self._post_encoded("/sequences", encoded))
+
+    def start_sequences(
+        self, starts: Iterable[NewSequence]
+    ) -> list[AcceptedSequence | NotifyError]:
+        """Starts any number of sequences; returns a result or an error for each, in order.
+
+        Each ``start_sequence`` waits up to a second for Redis's disk, and this once for every 500.
+        """
+        items = (_or_error(_encode_start, each) for each in starts)
+        return send_all(
+            self._transport, "sequences", items, lambda e: AcceptedSequence.from_json(e["sequence"])
+        )
 
     def sequence(self, id: str | UUID) -> SequenceStatus:
         """Returns the state of a sequence and of each step. Raises ``NotFound``."""
@@ -225,7 +235,8 @@ class Client:
 
     def send_many(self, notifications: Iterable[Notification]) -> list[Accepted | NotifyError]:
         """Sends any number of notifications; returns a result or an error for each, in order."""
-        return send_all(self._transport, map(_encode_or_error, notifications))
+        items = (_or_error(encode, each) for each in notifications)
+        return send_all(self._transport, "notifications", items, Accepted.from_json)
 
     def preview(
         self,
@@ -490,11 +501,20 @@ class Client:
         return transport.retrying(lambda: transport.request(method, path, **content)).json
 
 
-def _encode_or_error(notification: Notification) -> Encoded | NotifyError:
+def _or_error(
+    encoder: Callable[[Mapping[str, Any]], Encoded], item: Mapping[str, Any]
+) -> Encoded | NotifyError:
     try:
-        return encode(notification)
-    except InvalidRequest as error:
+        return encoder(item)
+    except NotifyError as error:
         return error
+
+
+def _encode_start(start: Mapping[str, Any]) -> Encoded:
+    new = {"variables": {}, **start, "person": person_id(start.get("person"), "person")}
+    if isinstance(roles := new.get("roles"), Mapping):
+        new["roles"] = {role: person_id(each, f"roles/{role}") for role, each in roles.items()}
+    return encode(new)
 
 
 def _path(id: str | UUID, kind: str = "notifications") -> str:

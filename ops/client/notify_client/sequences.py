@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Literal, Self, TypedDict
+from typing import Any, Literal, Required, Self, TypedDict
 from uuid import UUID
 
 from notify_client.results import JsonValue
@@ -22,6 +22,14 @@ class SequenceFields(TypedDict, total=False):
     to: Mapping[str, str | Sequence[str]]
     language: str
     recipient_name: str
+
+
+class NewSequence(SequenceFields, total=False):
+    """A whole start, as ``start_sequences`` takes it."""
+
+    sequence: Required[str]
+    person: Required[str | int | UUID]
+    variables: Mapping[str, Any]
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -293,7 +293,9 @@ class _FakeServer(Transport):
             case "POST", ["emails"]:
                 result = self._accept_email(content)
             case "POST", ["notifications", "batch"]:
-                result = {"results": [*map(self._batch_result, content["notifications"])]}
+                result = {"results": [_in_batch(self._accept, e) for e in content["notifications"]]}
+            case "POST", ["sequences", "batch"]:
+                result = {"results": [_in_batch(self._start, e) for e in content["sequences"]]}
             case ("POST", ["notifications", "search"]) | ("GET", ["notifications"]):
                 result = self._list(query or content)
                 result["notifications"] = [*map(without_family, result["notifications"])]
@@ -436,15 +438,8 @@ class _FakeServer(Transport):
             channels[channel] = {"enabled": enabled, "source": source, "reachable": reachable}
         return asdict(category) | {"channels": channels}
 
-    def _batch_result(self, new: dict[str, Any]) -> dict[str, Any]:
-        try:
-            return self._accept(new)
-        except NotAllowed as error:
-            return {"problem": _problem(403, "not-allowed", str(error))}
-        except InvalidRequest as error:
-            errors = [{"pointer": f"#/{k}", "detail": v} for k, v in error.fields.items()]
-            problem = _problem(422, error.type or "invalid", str(error))
-            return {"problem": problem | {"errors": errors}}
+    def _start(self, new: dict[str, Any]) -> dict[str, Any]:
+        return {"sequence": self.sequences.respond("POST", (), new)}
 
     def _accept(self, new: dict[str, Any]) -> dict[str, Any]:
         check_fields(new, Notification.__annotations__)
@@ -610,6 +605,17 @@ def _matches(status: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:
 def _time(text: str) -> datetime:
     time = datetime.fromisoformat(text)
     return time if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+def _in_batch(accept: Callable[[dict[str, Any]], dict[str, Any]], new: Any) -> dict[str, Any]:
+    try:
+        return accept(new)
+    except NotAllowed as error:
+        return {"problem": _problem(403, "not-allowed", str(error))}
+    except InvalidRequest as error:
+        errors = [{"pointer": f"#/{k}", "detail": v} for k, v in error.fields.items()]
+        problem = _problem(422, error.type or "invalid", str(error))
+        return {"problem": problem | {"errors": errors}}
 
 
 def _problem(status: int, name: str, detail: str) -> dict[str, Any]:

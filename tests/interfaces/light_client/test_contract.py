@@ -270,6 +270,18 @@ def test_a_sequence_starts_once_and_its_id_stays_used(client, id):
         assert (client.sequences, client.sent) == ([start], [])
 
 
+def test_many_sequences_get_a_result_each(client, id):
+    start = {"id": uuid4().hex, "sequence": "series", "person": id, "variables": CODE}
+    others = [start | {"id": uuid4()} for _ in range(60)]
+    wrong = start | {"person": "other"}, start | {"person": None}, start | {"colour": "red"}
+    first, again, *refused, last = client.start_sequences([start, start, *wrong, *others])[:6]
+    assert (first.duplicate, again.duplicate, again.id) == (False, True, first.id)
+    assert [type(each) for each in refused] == [IdReused, InvalidRequest, InvalidRequest]
+    assert (last.id, last.state) == (f"shop:{others[0]['id']}", "running")
+    assert all(each.duplicate for each in client.start_sequences(others))
+    client.erase_person(id)
+
+
 def test_a_sequence_is_acknowledged_once_and_can_then_be_cancelled(client, id):
     own, other = (client.start_sequence("series", id, CODE).id for _ in "12")
     assert client.sequence(own).acknowledged is None

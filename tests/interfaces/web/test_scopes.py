@@ -25,6 +25,7 @@ ROUTES = {
         "DELETE notifications/x",
         "POST alertmanager/x",
         "POST sequences",
+        "POST sequences/batch",
         "POST sequences/x/acknowledge",
         "DELETE sequences/x",
     ],

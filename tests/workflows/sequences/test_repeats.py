@@ -1,6 +1,7 @@
 """A repeated start completes a sequence, moves no time, sends nothing twice and escapes nothing."""
 
 from contextlib import contextmanager
+from itertools import takewhile
 from unittest.mock import patch
 
 import pytest
@@ -16,14 +17,13 @@ STEPS = "one", 'two after = "3d"', 'three after = "25d"'
 
 @contextmanager
 def interrupted_before(step):
-    put = Schedules.put_once
+    put = Schedules.put_all_once
 
-    def put_once(self, schedule, now):
-        if schedule.name.endswith(f":{step}"):
-            raise LedgerUnavailable("Redis: down")
-        put(self, schedule, now)
+    def put_some(self, planned):
+        put(self, [*takewhile(lambda each: not each[0].name.endswith(f":{step}"), planned)])
+        raise LedgerUnavailable("Redis: down")
 
-    with patch.object(Schedules, "put_once", put_once):
+    with patch.object(Schedules, "put_all_once", put_some):
         yield
 
 
@@ -122,7 +122,7 @@ def test_a_step_that_has_expired_before_the_repeat_is_reported_as_missed(site, s
 
 
 @pytest.mark.parametrize("ending", ["acknowledge", "cancel"])
-@pytest.mark.parametrize("place", ["put_once", "get"])
+@pytest.mark.parametrize("place", ["put_all_once", "read"])
 def test_a_repeat_that_an_ending_overtakes_is_a_duplicate(site, stepped, id, ending, place):
     """The repeat stores a step again if the step's note is missing."""
     ada, name = site.someone(), write_sequence(site.config, *STEPS)

@@ -21,7 +21,7 @@ from notify.providers.http.libcurl import libcurl_problems
 from notify.providers.push.key_check import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
-from notify.templates.directory import check_templates, condition_warnings
+from notify.templates.directory import Templates, check_templates, condition_warnings
 from notify.templates.secret_warnings import secret_warnings
 from notify.worker.stopping import stop_problem
 from notify.workflows.checks import check_workflows, workflow_warnings
@@ -38,6 +38,7 @@ def check(context: Context) -> None:
     """Report every error in configuration and templates."""
     problems: list[str] = []
     schedules: dict[str, Schedule] = {}
+    templates = Templates(context.templates_directory)
     for line in misspelt_variables(context.directory):
         echo(f"warning: {line}")
     try:
@@ -47,10 +48,10 @@ def check(context: Context) -> None:
         problems.extend(settings.problems)
         problems.extend(push_key_problems(settings))
         if not problems:
-            schedules, schedule_problems = read_folder(settings, context.templates)
+            schedules, schedule_problems = read_folder(settings, templates)
             problems.extend(schedule_problems)
-            problems.extend(check_workflows(settings))
-            problems.extend(check_sequences(settings, context.templates))
+            problems.extend(check_workflows(settings, templates))
+            problems.extend(check_sequences(settings, templates))
             problems.extend(purpose_problems(settings))
         settings.console.check_login(is_required=True)
         settings.smtp.check_tls()
@@ -61,7 +62,7 @@ def check(context: Context) -> None:
     root = settings_directory(context.directory)
     for folder in (root, root / "channels", root / "providers"):
         problems.extend(each for each in misnamed_files(folder) if each not in problems)
-    problems.extend(check_templates(context.templates_directory))
+    problems.extend(check_templates(context.templates_directory, templates))
     if problems:
         raise ConfigError(problems)
     names = ", ".join(f"{channel}.{priority}" for channel, priority in settings.queues())
@@ -79,14 +80,14 @@ def check(context: Context) -> None:
     for problem in (
         *provider_warnings(settings),
         *libcurl_problems(settings),
-        *workflow_warnings(settings),
-        *condition_warnings(context.templates_directory),
-        *empty_value_warnings(settings, context.templates),
-        *secret_warnings(settings, context.templates),
+        *workflow_warnings(settings, templates),
+        *condition_warnings(context.templates_directory, templates),
+        *empty_value_warnings(settings, templates),
+        *secret_warnings(settings, templates),
     ):
         echo(f"warning: {problem}")
-    if context.templates.names():
-        echo(f"templates are valid: {', '.join(context.templates.names())}")
+    if valid := templates.names():
+        echo(f"templates are valid: {', '.join(valid)}")
     if schedules:
         echo(f"schedules are valid: {', '.join(schedules)}")
     if sequences := sequence_names(settings.directory):

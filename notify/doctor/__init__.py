@@ -47,7 +47,7 @@ from notify.doctor.checks import (
 from notify.errors import ConfigError, NotifyError, Unavailable
 from notify.providers.http.libcurl import libcurl_problems
 from notify.providers.push.key_check import push_key_problems
-from notify.templates.directory import check_templates, condition_warnings
+from notify.templates.directory import Templates, check_templates, condition_warnings
 from notify.workflows.checks import check_workflows
 
 _Facts = TypeVar("_Facts")
@@ -108,7 +108,7 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     old_keys = (warning("config-old", line) for line in settings.deprecations)
     yield from unless_fine("config-old", old_keys, "no key of an earlier release is in use")
     yield from host.check_secrets(secret_files(root))
-    yield from _check_templates(settings.templates, check_workflows(settings))
+    yield from _check_templates(settings.templates, settings)
     unmerged = (
         warning(
             "config-new",
@@ -204,10 +204,12 @@ def check_servers(settings: Settings, go_live: bool = False) -> Iterator[Finding
         yield critical("beat-leads", str(error))
 
 
-def _check_templates(directory: Path, of_workflows: Sequence[str] = ()) -> list[Finding]:
-    problems = [*check_templates(directory), *of_workflows] if directory.is_dir() else []
+def _check_templates(directory: Path, settings: Settings | None = None) -> list[Finding]:
+    templates = Templates(directory)
+    problems = check_templates(directory, templates)
+    problems += check_workflows(settings, templates) if settings else ()
     findings = [critical("config-templates", problem) for problem in problems]
-    findings += (warning("config-templates", each) for each in condition_warnings(directory))
+    findings += (warning("config-templates", e) for e in condition_warnings(directory, templates))
     return unless_fine("config-templates", findings, "every template can be rendered")
 
 

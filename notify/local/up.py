@@ -45,7 +45,7 @@ from notify.local.servers.ports import LOOPBACK, reserve
 from notify.local.servers.private import lock_directory
 from notify.local.servers.programs import USUAL_STATISTICS_MS
 from notify.stores import Stores, provision
-from notify.templates.directory import check_templates, condition_warnings
+from notify.templates.directory import Templates, check_templates, condition_warnings
 from notify.testing.sandbox import Sandbox
 from notify.upgrade.steps import convert_stored_data
 from notify.workflows.checks import check_workflows, workflow_warnings
@@ -155,11 +155,14 @@ def run_up(
                 break
         next(following)
         announce("\n".join(route_lines(running, environ)))
+        # An invalid template affects only the notifications that use it.
+        templates = Templates(folder := source / running.templates.name)
         for problem in (
-            *check_workflows(running),
+            *check_templates(folder, templates),
+            *check_workflows(running, templates),
             *purpose_problems(running),
-            *workflow_warnings(running),
-            *condition_warnings(running.templates),
+            *workflow_warnings(running, templates),
+            *condition_warnings(folder, templates),
             *provider_warnings(running, environ),
             *link_warnings(running, environ),
         ):
@@ -198,9 +201,6 @@ def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
         announce('configuration: the default one; "notify init" writes a copy to edit')
     else:
         announce(f"configuration: {source}")
-    # An invalid template affects only the notifications that use it.
-    for problem in check_templates(settings.templates) if settings.templates.is_dir() else ():
-        announce(f"warning: {problem}")
     return source
 
 

@@ -9,6 +9,7 @@ publisher has therefore renders nothing but the runs that name it.
 """
 
 import time
+from collections.abc import Iterable
 from typing import Any, Final
 
 from notify.redis_client.connection import Command, Replication, SharedRedis
@@ -28,15 +29,22 @@ class TemplateVersions:
 
     def keep(self, version: str, packed: str, *, current_of: str | None = None) -> None:
         """Stores a version. With ``current_of``, it also becomes the newest of that template."""
-        commands: list[Command[Any]] = [Command("SET", self._key(version), packed, "EX", _KEPT)]
-        if current_of is not None:
-            history = self._history_key(current_of)
-            commands += [
-                Command("ZADD", history, time.time(), version),
-                Command("ZREMRANGEBYRANK", history, 0, -_MAX_HISTORY - 1),
-                Command("EXPIRE", history, _KEPT),
-            ]
-        self._replication.confirm(self._prefix, *commands)
+        self.keep_all([(version, packed, current_of)])
+
+    def keep_all(self, versions: Iterable[tuple[str, str, str | None]]) -> None:
+        """Like ``keep`` with each of these arguments, in one round trip."""
+        commands: list[Command[Any]] = []
+        for version, packed, current_of in versions:
+            commands.append(Command("SET", self._key(version), packed, "EX", _KEPT))
+            if current_of is not None:
+                history = self._history_key(current_of)
+                commands += [
+                    Command("ZADD", history, time.time(), version),
+                    Command("ZREMRANGEBYRANK", history, 0, -_MAX_HISTORY - 1),
+                    Command("EXPIRE", history, _KEPT),
+                ]
+        if commands:
+            self._replication.confirm(self._prefix, *commands)
 
     def get(self, version: str) -> str | None:
         packed: Command[str | None] = Command("GET", self._key(version), read_only=True)

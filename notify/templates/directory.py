@@ -16,9 +16,9 @@ from notify.core.notification import Notification
 from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.telemetry.logs import recurring
-from notify.templates.folder import DECLARATION, WORKFLOW, entries, read_text
+from notify.templates.folder import DECLARATION, SHARED, WORKFLOW, entries, read_sources, read_text
 from notify.templates.samples import SAMPLE_PERSON, SAMPLE_TENANT, SAMPLE_URL
-from notify.templates.template import SHARED, Template
+from notify.templates.template import Template
 from notify.templates.workflow import DigestContent
 
 log = logging.getLogger(__name__)
@@ -46,7 +46,7 @@ class Templates:
         Raises ``InvalidNotification`` if it does not exist, and ``ConfigError`` if it is invalid.
         """
         if name not in self._loaded:
-            if name not in self.names():
+            if not (_NAME.fullmatch(name) and (self._directory / name).is_dir()):
                 known = ", ".join(self.names()) or "none"
                 raise InvalidNotification("template", f"there is no such template; known: {known}")
             self._loaded[name] = Template(self._directory / name)
@@ -73,6 +73,7 @@ class FollowedTemplates(Templates):
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
         self._fresh_until: dict[str, float] = {}
+        self._sources: dict[str, dict[str, str] | None] = {}
         self._reading = threading.Lock()
         self.problems: dict[str, Sequence[str]] = {}
         """Why the current files of a template are not in use."""
@@ -86,16 +87,21 @@ class FollowedTemplates(Templates):
         return self._loaded[name]
 
     def read_all(self) -> None:
-        """Loads each valid template, as the version to fall back on."""
         for name in self.names():
-            with suppress(ConfigError, InvalidNotification), self._reading:
-                self._read(name)
+            self.remember(name)
+
+    def remember(self, name: str) -> None:
+        """Keeps a version to fall back on. A template is compiled only if it has been edited."""
+        sources = read_sources(self._directory / name)
+        if self._sources.setdefault(name, sources) != sources:
+            with suppress(ConfigError, InvalidNotification):
+                self.get(name)
 
     def reloaded(self, directory: Path) -> Self:
         """Returns templates that are read again at once, with the same versions to fall back on."""
         new = type(self)(directory)
         if directory == self._directory:
-            new._loaded = dict(self._loaded)
+            new._loaded, new._sources = dict(self._loaded), dict(self._sources)
         return new
 
     def _is_stale(self, name: str) -> bool:
@@ -108,7 +114,10 @@ class FollowedTemplates(Templates):
                 self._loaded[name] = Templates(self._directory).get(name)
             self.problems.pop(name, None)
         except ConfigError as error:
-            if last is None:
+            if last is None and (sources := self._sources.get(name)):
+                with suppress(ConfigError):
+                    self.replace(name, sources)
+            if name not in self._loaded:
                 raise
             self.problems[name] = problems = list(error.problems)
             log.error("template cannot be read", extra=recurring(template=name, problems=problems))
@@ -128,9 +137,12 @@ def is_marked_secret(directory: Path, name: object) -> bool:
         return True
 
 
-def check_templates(directory: Path) -> list[str]:
-    """Loads every template, renders it with its samples, and returns all problems."""
-    problems = []
+def check_templates(directory: Path, templates: Templates | None = None) -> list[str]:
+    """Loads every template, renders it with its samples, and returns all problems.
+
+    Several checks share their work through the directory's ``templates``.
+    """
+    problems, templates = list[str](), templates or Templates(directory)
     for path in entries(directory):
         if path.name == SHARED:
             continue
@@ -138,7 +150,7 @@ def check_templates(directory: Path) -> list[str]:
             problems.append(f"{path}: must be a folder whose name has only a-z, 0-9, '_' and '-'")
             continue
         try:
-            template = Template(path)
+            template = templates.get(path.name)
         except ConfigError as error:
             problems.extend(error.problems)
         else:
@@ -147,13 +159,12 @@ def check_templates(directory: Path) -> list[str]:
     return problems
 
 
-def condition_warnings(directory: Path) -> Iterator[str]:
+def condition_warnings(directory: Path, templates: Templates | None = None) -> Iterator[str]:
     """Yields the likely mistakes in the conditions and comparisons of the valid templates."""
-    found: list[str] = []
-    for path in sorted(directory.glob(f"*/{DECLARATION}")):
+    found, templates = list[str](), templates or Templates(directory)
+    for name in templates.names():
         with suppress(ConfigError):
-            if _NAME.fullmatch(path.parent.name):
-                found += Template(path.parent).warnings()
+            found += templates.get(name).warnings()
     yield from dict.fromkeys(found)  # several templates may use one shared file
 
 

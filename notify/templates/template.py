@@ -32,7 +32,7 @@ from notify.templates.condition_mistakes import QUOTED_NUMBER, lines_ordering_qu
 from notify.templates.conditions import ConditionResult, WorkflowConditions
 from notify.templates.environment import OutputTooLong, RenderingError, TemplateEnvironment
 from notify.templates.finishing import finish
-from notify.templates.folder import DECLARATION, WORKFLOW, folder_of, read_folder, read_text
+from notify.templates.folder import DECLARATION, SHARED, WORKFLOW, folder_of, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
 from notify.templates.packing import pack, version_of
 from notify.templates.profiles import person_values, tenant_values
@@ -59,7 +59,6 @@ from notify.templates.workflow import PREFERENCES_URL, PROFILES, DigestContent, 
 _Model = TypeVar("_Model", bound=Strict)
 CONTENT_FIELDS: Final = ("subject", "body", "html", "link", "data", *PROVIDER_TEMPLATE_FIELDS)
 """The fields of a notification that a template can produce."""
-SHARED: Final = "_shared"
 _LONGEST_LIFETIME: Final = 366 * 86400
 _ONE_LINE_FILES: Final = ("subject.txt", "title.txt")
 # Every template can use these without declaring them.

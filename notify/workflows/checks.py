@@ -27,7 +27,7 @@ _MARGIN: Final = _START_EVERY + timedelta(hours=1)
 _FIRINGS: Final = 2000
 
 
-def check_workflows(settings: Settings) -> list[str]:
+def check_workflows(settings: Settings, templates: Templates | None = None) -> list[str]:
     """Returns the problems of all workflows, each with its file.
 
     While the channel ``person`` is optional, only an unknown category is one: the rest can be set
@@ -37,13 +37,17 @@ def check_workflows(settings: Settings) -> list[str]:
     if settings.application.channels:
         return []
     if PERSON in settings.channels:
-        return _problems_of_each(settings, lambda workflow: workflow_problems(workflow, settings))
+        return _problems_of_each(
+            settings, templates, lambda workflow: workflow_problems(workflow, settings)
+        )
     if settings.categories and _optional_file(PERSON, settings).exists():
-        return _problems_of_each(settings, lambda workflow: _unknown_category(workflow, settings))
+        return _problems_of_each(
+            settings, templates, lambda workflow: _unknown_category(workflow, settings)
+        )
     return []
 
 
-def workflow_warnings(settings: Settings) -> list[str]:
+def workflow_warnings(settings: Settings, templates: Templates | None = None) -> list[str]:
     """Returns the workflows that wait for receipts which cannot arrive.
 
     On a site without people, it returns those that could not work once it has them.
@@ -52,7 +56,9 @@ def workflow_warnings(settings: Settings) -> list[str]:
     if PERSON in settings.channels:
         if settings.application.channels:
             return []
-        return _problems_of_each(settings, lambda workflow: _receipt_warnings(workflow, settings))
+        return _problems_of_each(
+            settings, templates, lambda workflow: _receipt_warnings(workflow, settings)
+        )
     try:
         values = read_toml(_optional_file(PERSON, settings))
         limits = PersonSettings.model_validate(values).retry.give_up_after
@@ -66,15 +72,17 @@ def workflow_warnings(settings: Settings) -> list[str]:
         yield from _channel_problems(workflow, settings, optional)
         yield from _timing_problems(workflow, limits)
 
-    return _problems_of_each(settings, check)
+    return _problems_of_each(settings, templates, check)
 
 
 def _optional_file(channel: str, settings: Settings) -> Path:
     return settings.directory / "channels" / "optional" / f"{channel}.toml"
 
 
-def _problems_of_each(settings: Settings, check: Callable[[Workflow], Iterable[str]]) -> list[str]:
-    problems, templates = [], Templates(settings.templates)
+def _problems_of_each(
+    settings: Settings, templates: Templates | None, check: Callable[[Workflow], Iterable[str]]
+) -> list[str]:
+    problems, templates = list[str](), templates or Templates(settings.templates)
     for name in templates.names():
         try:
             workflow = templates.get(name).workflow

@@ -15,7 +15,8 @@ from notify.stores.template_versions import TemplateVersions
 from notify.telemetry.logs import recurring
 from notify.templates import Template, Templates
 from notify.templates.directory import READ_AGAIN_AFTER
-from notify.templates.packing import unpack
+from notify.templates.folder import WORKFLOW, read_sources
+from notify.templates.packing import pack, unpack, version_of
 
 log = logging.getLogger(__name__)
 
@@ -101,10 +102,11 @@ class Workflows:
 
     def keep_all(self) -> None:
         """Stores every workflow, for the runs whose publishers do not send the files. It blocks."""
-        for name in Templates(self._directory).names():
-            with suppress(ConfigError, InvalidNotification):
-                template = self._load(name)
-                self._keep(template.version, template.packed, name)
+        found = {n: read_sources(self._directory / n) for n in Templates(self._directory).names()}
+        # They are not compiled. One that is invalid is passed over if a run ever needs it.
+        workflows = {name: each for name, each in found.items() if each and WORKFLOW in each}
+        if not self._read_only:
+            self._store.keep_all((version_of(e), pack(e), name) for name, e in workflows.items())
 
     def _folder(self, name: str, accepted: Collection[str | None]) -> _Folder:
         """Reads the files once a second, and at once for a version that is new to this worker."""

@@ -13,7 +13,6 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
@@ -291,8 +290,7 @@ class Scheduler(SelfLockingScheduler):
     def _read_templates(self) -> Iterator[None]:
         """Keeps a valid version of each template, which may break long before its next use."""
         for name in self._templates.names():
-            with suppress(NotifyError):
-                self._templates.get(name)
+            self._templates.remember(name)
             yield
 
     def _idle(self, following: float | None) -> float:

@@ -15,8 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from notify.errors import InvalidInput
-from notify.templates.folder import CONTENT, DECLARATION, WORKFLOW, entries, read_text
-from notify.templates.template import SHARED
+from notify.templates.folder import CONTENT, DECLARATION, SHARED, WORKFLOW, entries, read_text
 
 _BOM: Final = "\ufeff"
 _SAVING: Final = threading.Lock()

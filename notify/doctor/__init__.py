@@ -6,7 +6,7 @@ API and this machine have a module of their own. The doctor also reads file mode
 """
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar

@@ -910,7 +910,7 @@ export interface paths {
         put?: never;
         /**
          * Pause Schedule
-         * @description Stops a schedule until it is resumed. An occurrence whose time has come may still be sent.
+         * @description Stops a schedule until it is resumed, and cancels its occurrences that still wait.
          */
         post: operations["pause_schedule"];
         delete?: never;
@@ -955,8 +955,32 @@ export interface paths {
          *
          *     Give an id, and retry the request after a timeout or a retryable problem. Until it succeeds,
          *     only some of the steps may be stored. A repeat changes no time, and sends no step twice.
+         *     The response waits up to a second for Redis's disk, so start many sequences in a batch.
          */
         post: operations["start_sequence"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/sequences/batch": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Start Sequences
+         * @description Starts up to 500 sequences, each as if it came alone, and waits for Redis's disk once.
+         *
+         *     With `Idempotency-Key: KEY`, those without an id get `KEY:1`, `KEY:2`, … by their position, so
+         *     that the whole request can be repeated.
+         */
+        post: operations["start_sequences"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1235,6 +1259,26 @@ export interface webhooks {
         patch?: never;
         trace?: never;
     };
+    "sequence-declined": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sequence Declined
+         * @description Posted to the application that started the sequence, if its `events` has `declined`.
+         */
+        post: operations["sequence_declinedsequence_declined_post"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "sequence-acknowledged": {
         parameters: {
             query?: never;
@@ -1348,6 +1392,8 @@ export interface components {
              */
             started_at: string;
             acknowledged: components["schemas"]["SequenceAcknowledgement"] | null;
+            /** @description Set if the first person's reply has cancelled it. */
+            declined: components["schemas"]["SequenceAcknowledgement"] | null;
             /** Steps */
             steps: components["schemas"]["SequenceStepStatus"][];
             /**
@@ -1404,13 +1450,8 @@ export interface components {
              */
             id: string;
             /**
-             * State
-             * @constant
-             */
-            state: "acknowledged";
-            /**
              * Sequence
-             * @description A sequence has only one such event, so there is nothing to order.
+             * @description A sequence has at most one event of each kind. If it has both, the decline is the later.
              * @constant
              */
             sequence: 0;
@@ -1462,6 +1503,11 @@ export interface components {
             labels: {
                 [key: string]: string;
             };
+            /**
+             * State
+             * @constant
+             */
+            state: "acknowledged";
         };
         /**
          * AcknowledgedEventBody
@@ -1898,6 +1944,94 @@ export interface components {
              * @description The id of that separate notification.
              */
             id?: string | null;
+        };
+        /**
+         * DeclinedEvent
+         * @description The first person has declined a sequence by a reply, which has cancelled it.
+         */
+        DeclinedEvent: {
+            /**
+             * Id
+             * @description The sequence's id.
+             * @example shop:visit-7
+             */
+            id: string;
+            /**
+             * Sequence
+             * @description A sequence has at most one event of each kind. If it has both, the decline is the later.
+             * @constant
+             */
+            sequence: 0;
+            /**
+             * At
+             * Format: date-time
+             */
+            at: string;
+            /**
+             * Channel
+             * @description Always `person`.
+             */
+            channel: string;
+            /**
+             * Reason
+             * @description Always null.
+             */
+            reason: string | null;
+            /**
+             * Sequence Name
+             * @example visit
+             */
+            sequence_name: string;
+            /**
+             * Started At
+             * Format: date-time
+             */
+            started_at: string;
+            how: components["schemas"]["AcknowledgedBy"];
+            /**
+             * By
+             * @description The API key or the user. Null for a link or a reply.
+             */
+            by: string | null;
+            /**
+             * Step
+             * @description For a link or a reply, the name of the step that was answered.
+             */
+            step: string | null;
+            /**
+             * Role
+             * @description The role of that step's recipient. Null for the first person, and for a topic.
+             */
+            role: string | null;
+            /**
+             * Labels
+             * @description The request's labels. Empty if no step has a record any more.
+             */
+            labels: {
+                [key: string]: string;
+            };
+            /**
+             * State
+             * @constant
+             */
+            state: "declined";
+        };
+        /**
+         * DeclinedEventBody
+         * @description An event in the format of Standard Webhooks.
+         */
+        DeclinedEventBody: {
+            /**
+             * Type
+             * @constant
+             */
+            type: "sequence.declined";
+            /**
+             * Timestamp
+             * Format: date-time
+             */
+            timestamp: string;
+            data: components["schemas"]["DeclinedEvent"];
         };
         /** DeliveryAttemptSummary */
         DeliveryAttemptSummary: {
@@ -3219,6 +3353,14 @@ export interface components {
              */
             recipient_name?: string | null;
         };
+        /**
+         * NewSequenceBatch
+         * @description Sequences that are started or refused one by one.
+         */
+        NewSequenceBatch: {
+            /** Sequences */
+            sequences: components["schemas"]["NewSequence"][];
+        };
         /** NewSuppression */
         NewSuppression: {
             channel: components["schemas"]["Channel"];
@@ -4200,7 +4342,7 @@ export interface components {
         };
         /**
          * SequenceAcknowledgement
-         * @description Who has acknowledged a sequence, and how.
+         * @description Who has acknowledged or declined a sequence, and how.
          */
         SequenceAcknowledgement: {
             /**
@@ -4224,6 +4366,26 @@ export interface components {
              * @description The step whose recipient has used its link, or replied.
              */
             step: string | null;
+        };
+        /** SequenceBatchAnswer */
+        SequenceBatchAnswer: {
+            /** Accepted */
+            accepted: number;
+            /** Refused */
+            refused: number;
+            /**
+             * Results
+             * @description In the order of the request.
+             */
+            results: components["schemas"]["SequenceBatchItem"][];
+        };
+        /**
+         * SequenceBatchItem
+         * @description The result for one start: a `sequence`, or a `problem`.
+         */
+        SequenceBatchItem: {
+            sequence?: components["schemas"]["AcceptedSequence"] | null;
+            problem?: components["schemas"]["Problem"] | null;
         };
         /**
          * SequenceState
@@ -4287,6 +4449,8 @@ export interface components {
              */
             started_at: string;
             acknowledged: components["schemas"]["SequenceAcknowledgement"] | null;
+            /** @description Set if the first person's reply has cancelled it. */
+            declined: components["schemas"]["SequenceAcknowledgement"] | null;
             /** Steps */
             steps: components["schemas"]["SequenceStepStatus"][];
         };
@@ -10871,6 +11035,126 @@ export interface operations {
             };
         };
     };
+    start_sequences: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Another way to give the id. It may be any string. */
+                "Idempotency-Key"?: string;
+                /** @description W3C Trace Context. The trace follows the notification into logs and callbacks. */
+                traceparent?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewSequenceBatch"];
+            };
+        };
+        responses: {
+            /** @description All were accepted. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SequenceBatchAnswer"];
+                };
+            };
+            /** @description Some were refused. */
+            207: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SequenceBatchAnswer"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description All were refused; or, as a problem, the body is invalid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SequenceBatchAnswer"];
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-fast`: The API key's rate limit is exceeded. */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description None was accepted; send them again later. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SequenceBatchAnswer"];
+                };
+            };
+        };
+    };
     acknowledge_sequence: {
         parameters: {
             query?: never;
@@ -11774,6 +12058,35 @@ export interface operations {
         requestBody: {
             content: {
                 "application/json": components["schemas"]["FailingAccountBody"];
+            };
+        };
+        responses: {
+            /** @description Any 2xx status acknowledges the event, and 410 disables the callback. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    sequence_declinedsequence_declined_post: {
+        parameters: {
+            query?: never;
+            header: {
+                /** @description The same for every retry of an event. */
+                "webhook-id": string;
+                /** @description Seconds since 1970. */
+                "webhook-timestamp": number;
+                /** @description As defined by Standard Webhooks. */
+                "webhook-signature": string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["DeclinedEventBody"];
             };
         };
         responses: {

@@ -99,7 +99,7 @@ def test_a_no_after_a_yes_cancels_every_step_and_is_reported_once(site):
     status = site.shop.sequence(plan.id).json()
     assert (status["state"], status["declined"]["step"]) == ("cancelled", "ask")
     assert site.shop.steps(plan.id)["later"] == ("cancelled", "cancelled")
-    assert "declined by reply, at step ask" in site.people.cli("status", plan.id).stdout
+    assert "declined by reply, at step ask" in site.deployment.cli("status", plan.id).stdout
     assert report_of(site, plan).how == "reply"
     (event,) = eventually(lambda: site.reports(plan, "declined"), "the callback")
     assert isinstance(event, DeclinedEvent)

@@ -74,6 +74,8 @@ def _nothing(because: str, command: str = "", runbook: str = "") -> Advice:
 
 def advise(story: Story, now: datetime) -> Advice:
     """Advises on a notification that is known. For a parent, that includes its descendants."""
+    if story.kind is Kind.BROADCAST and story.standstill:  # It concerns more people than a failure.
+        return story.standstill
     advice = _advise_family(story, now)
     return advice if advice.calls_for_action else story.standstill or advice
 

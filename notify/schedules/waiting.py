@@ -21,7 +21,7 @@ def waiting_occurrences(entry: Entry, ledger: Ledger, settings: Settings) -> lis
     if schedule is None or schedule.origin == "once" or schedule.for_many:
         return []
     remembered = site_now() - timedelta(seconds=settings.retention(schedule.channel or ""))
-    ids = [each.id for each in entry.position.history if each.id and each.at > remembered]
+    ids = [e.id for e in entry.position.history if e.id and (e.at or e.planned) > remembered]
     messages = ledger.messages_so_far(ids)
     records = ledger.records([*ids, *(id for each in messages.values() for id in each)])
     cancelled = ledger.cancellations(*(f"{ID} {id}" for id in ids)) if ids else {}

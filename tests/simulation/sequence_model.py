@@ -60,7 +60,7 @@ _STATUSES = {
     Stage.UNKNOWN: {"unknown/unknown_outcome"},
 }
 _FINAL_STOPS = {"acknowledged", "cancelled", "erased", "id"}
-_LOOK_ENDED = {"failed/lost", "None/no_record"}
+_LOOK_ENDED = {"failed/lost", "None/no_record", "skipped/expired"}
 _ERASED = {"None/erased", "cancelled/erased"}
 
 
@@ -146,11 +146,12 @@ class Item:
         """The statuses that are true."""
         true = {*_STATUSES.get(self.stage, ())}
         if self.stage is Stage.UNSTORED or (self.stage is Stage.QUEUED and not self.is_noted):
-            true |= {"None", "None/not_stored" if self.is_completable(now) else "None/no_record"}
+            late = "skipped/expired" if now < self.due + RETENTION else "None/no_record"
+            true |= {"None", "None/not_stored" if self.is_completable(now) else late}
         if self.stage in _OPEN and self.is_half_repeated:
             true.add("failed/lost")
         if self.stops and self.stage in _OPEN:
-            true &= {"None", "None/no_record", "None/not_stored"}
+            true &= {"None", "None/no_record", "None/not_stored", "skipped/expired"}
         if self.stops and self.stage not in (Stage.SENT, Stage.OVERDUE):
             true.add("cancelled/cancelled")
             true |= {"cancelled/acknowledged"} if "acknowledged" in self.stops else set()

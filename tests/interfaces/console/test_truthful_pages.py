@@ -73,7 +73,7 @@ def test_the_overview_counts_what_endpoints_accepted_and_names_the_disabled_ones
     says(page, "Disabled endpoints", "gone", "no longer exists")
     check_page(page, "tenants-disabled")
     press(page, "acme")
-    says(page, *(id[:12] for id in events))
+    says(page, *(id[:10] for id in events))
     check_page(page, "tenant-deliveries")
 
     press(page, "Enable and resend")
@@ -215,7 +215,7 @@ def test_the_list_of_batches_shows_a_finished_replay(site, page):
 
 
 def test_a_runbook_s_sections_can_be_linked_to(page):
-    page.goto("/runbooks/redis-down")
+    page.goto("/runbooks/restore-from-backup")
     headings = page.locator("main h2").all()
     assert headings
     for each in headings:

@@ -26,8 +26,8 @@ def runbook(request: Request, user: Viewer, name: str) -> Response:
     # This preset has tables, and escapes HTML.
     markdown = MarkdownIt("js-default")
     tokens = markdown.parse(_LINK_ELSEWHERE.sub(r"\1", text))
-    for token, inner in pairwise(tokens):
-        if token.type == "heading_open":  # It gets the id that the manual's links expect.
-            token.attrSet("id", re.sub(r"[^\w -]", "", inner.content.lower()).replace(" ", "-"))
+    for token, following in pairwise(tokens):
+        if token.type == "heading_open":  # Links lead to sections, by GitHub's anchors.
+            token.attrSet("id", re.sub(r"[^\w -]", "", following.content.lower()).replace(" ", "-"))
     html = markdown.renderer.render(tokens, markdown.options, {})
     return render(request, "runbook.html", title=title, html=html, name=path.stem)

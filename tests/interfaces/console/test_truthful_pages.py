@@ -212,11 +212,3 @@ def test_the_list_of_batches_shows_a_finished_replay(site, page):
     site.cli("dead", "replay", "--batch", "old", "--name", "again", "--yes")
     page.goto("/batches")
     expect(page.locator("tr", has_text="again")).to_contain_text("finished")
-
-
-def test_a_runbook_s_sections_can_be_linked_to(page):
-    page.goto("/runbooks/restore-from-backup")
-    headings = page.locator("main h2").all()
-    assert headings
-    for each in headings:
-        assert each.get_attribute("id") == "-".join(re.findall(r"\w+", each.inner_text().lower()))

@@ -201,7 +201,8 @@ def _translate(
         tenant=addressee.tenant,
         receivers=addressee.receivers,
     )
-    return [effect, forwarded] if forwarded.callback or may_end_a_sequence(forwarded) else [effect]
+    may_answer = may_end_a_sequence(forwarded) and not (keyword and keyword.marketing)
+    return [effect, forwarded] if forwarded.callback or may_answer else [effect]
 
 
 def _forwardable(text: str) -> str:

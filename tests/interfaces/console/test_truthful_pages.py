@@ -1,6 +1,7 @@
 """The operators' pages say what has happened, and their actions do what they say."""
 
 import re
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -38,7 +39,7 @@ def site(servers, tmp_path_factory):
         site.app = Client(deployment.api_url, create_key(site.config, name="app", scopes=scopes)[1])
         site.cli = deployment.cli
         deployment.api(console=True)
-        site.start_worker()
+        site.worker = site.start_worker()
         deployment.archiver()
         deployment.start("beat")
         with Schedules(site.settings) as site.schedules:
@@ -49,6 +50,21 @@ def site(servers, tmp_path_factory):
 def page(browser, site):
     with watched_page(browser, site.deployment.console_url) as opened:
         yield opened
+
+
+@contextmanager
+def email_disabled(site):
+    def switch(command, mode):
+        line = f'"provider":"mails","breaker":"closed","mode":"{mode}"'
+        before = site.worker.text().count(line)
+        site.cli("providers", command, "email", "mails")
+        eventually(lambda: site.worker.text().count(line) > before, "the worker knows it")
+
+    switch("disable", "disabled")
+    try:
+        yield
+    finally:
+        switch("enable", "enabled")
 
 
 def attention(page):
@@ -177,8 +193,7 @@ def test_cancelling_an_application_says_that_its_schedules_go_on(site, page):
 
 def test_a_broadcast_names_what_stalls_it_and_whom_it_missed(site, page):
     site.app.topics.add("all", [site.someone().id, "not-stored"])
-    site.cli("providers", "disable", "email", "mails")
-    try:
+    with email_disabled(site):
         id = site.app.broadcast("news", CODE, topics=["all"]).id
         eventually(lambda: site.app.broadcast_status(id).results["missed"], "the missed run")
         eventually(lambda: site.app.broadcast_status(id).results["pending"], "the waiting run")
@@ -186,8 +201,6 @@ def test_a_broadcast_names_what_stalls_it_and_whom_it_missed(site, page):
         says(page, "wait for a provider (mails", "not-stored")
         expect(page.get_by_role("link", name="Cancel it…")).to_be_visible()
         check_page(page, "broadcast-stalled")
-    finally:
-        site.cli("providers", "enable", "email", "mails")
     site.until_archived(id := site.app.broadcast("news", CODE, topics=["al"]).id, "routed")
     page.goto(f"/notifications/{id}")
     says(page, "has found nobody")
@@ -197,14 +210,11 @@ def test_ending_a_sequence_names_the_step_whose_message_waits(site, page):
     name = write_sequence(
         site.config, 'one workflow = "news"', 'two workflow = "news"; after = "1d"'
     )
-    site.cli("providers", "disable", "email", "mails")
-    try:
+    with email_disabled(site):
         id = site.app.start_sequence(name, site.someone().id, CODE).id
         site.until_archived(f"{id}:one", "routed")
         page.goto(f"/sequences/{id}/end?action=cancel")
         says(page, "one, two")
-    finally:
-        site.cli("providers", "enable", "email", "mails")
 
 
 def test_the_list_of_batches_shows_a_finished_replay(site, page):

@@ -51,7 +51,9 @@ def cloud(event, name="whatsapp-cloud"):
     ],
 )
 def test_an_opt_out_needs_no_callback(settings, sent, stop, marketing):
-    (reply,) = read_replies(settings, *sent, replies_callback=None)
+    reply, *texts = read_replies(settings, *sent, replies_callback=None)
+    # A start word may also answer a sequence.
+    assert [each.callback for each in texts] == ([] if stop or marketing else [""])
     assert (reply.sender, reply.stop, reply.marketing) == (ADA, stop, marketing)
     channels = ["sms", "whatsapp"] if sent[0] == "whatsapp" else ["whatsapp"]
     assert [reply.channel, *reply.also_for] == channels

@@ -16,8 +16,16 @@ from sqlalchemy import Connection, Table, delete, func, select, update
 
 from notify.archive.database import Database, among, insert_rows
 from notify.archive.schema import CALLBACKS, NOTIFICATIONS, RESULT_CALLBACKS
-from notify.core.callbacks import OptOutReason, callback_for, is_reported, opt_out_callback_for
+from notify.core.callbacks import (
+    OptOutReason,
+    callback_for,
+    click_callback_for,
+    is_reported,
+    opt_out_callback_for,
+)
+from notify.core.clock import site_now
 from notify.core.notification import Notification
+from notify.core.receipts import CLICKED
 from notify.core.record import NotificationRecord
 from notify.core.suppression_causes import OPTED_OUT
 from notify.core.times import instant, micros
@@ -56,6 +64,17 @@ def insert_callbacks(connection: Connection, changes: Iterable[NotificationRecor
             rows.append(
                 outbox_row(record, record.state.value, record.changed_at, callback_for(record))
             )
+    insert_rows(connection, CALLBACKS, rows)
+
+
+def insert_click_callbacks(connection: Connection, clicked: Iterable[NotificationRecord]) -> None:
+    """Like ``insert_callbacks``, for records that have just got their ``clicked_at``."""
+    rows, now = [], site_now()
+    for record in filter(is_reported, clicked):
+        with suppress(InvalidNotification):
+            webhook = click_callback_for(record, record.clicked_at or now)
+            # The row's time measures the outbox's delay, and a vendor may report a click late.
+            rows.append(outbox_row(record, CLICKED, now, webhook))
     insert_rows(connection, CALLBACKS, rows)
 
 

@@ -184,6 +184,8 @@ NOTIFICATIONS: Final = Table(
     Column("second_try_until", BigInteger),
     # True if a second try has opened this generation.
     Column("is_second_try", Boolean),
+    # The first click on a link in it.
+    Column("clicked_at", BigInteger),
     # Only a digest's item has these; see ``records.digest_items``. They are the digest's id, the
     # hashes of the labels of the digest's messages and of the item's broadcast, and the channels of
     # the messages that were rendered without the item.
@@ -218,6 +220,11 @@ NOTIFICATIONS: Final = Table(
         "notifications_digest_broadcast",
         column("digest_broadcast").is_not(None),
         *("digest_broadcast", "digest", "digest_label", "digest_missed", "state"),
+    ),
+    _partial_index(
+        "notifications_clicked",
+        column("clicked_at").is_not(None),
+        *("state", "channel", "latest", "created_at", "seq"),
     ),
     _partial_index("notifications_unlinked", UNLINKED, "changed_at"),
     _partial_index("notifications_second_try", AWAITS_SECOND_TRY, "id"),

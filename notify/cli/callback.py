@@ -15,6 +15,7 @@ from notify.core.callbacks import (
     RESULT_EVENTS,
     acknowledged_callback_for,
     callback_for,
+    click_callback_for,
     opt_out_callback_for,
     reply_callback_for,
     result_callback_for,
@@ -22,6 +23,7 @@ from notify.core.callbacks import (
 )
 from notify.core.notification import Notification, new_id
 from notify.core.outcomes import DeliveryFailure, Reason
+from notify.core.receipts import CLICKED
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.replies import ReplyText
 from notify.core.runs import PERSON
@@ -88,6 +90,8 @@ def _event(example: NotificationRecord, name: str) -> Notification:
         return reply_callback_for(_reply_to(example), example)
     if name == ACKNOWLEDGED:
         return _acknowledgement_like(example)
+    if name == CLICKED:
+        return click_callback_for(replace(example, channel="email"), example.changed_at)
     if name == OPTED_OUT:
         return opt_out_callback_for(example, "stop", example.changed_at)
     return callback_for(replace(example, state=State(name)))

@@ -2,7 +2,6 @@
 
 import csv
 import sys
-from dataclasses import asdict
 from datetime import UTC, datetime
 
 import click
@@ -16,6 +15,7 @@ from notify.lookup.usage import (
     csv_rows,
     read_month,
     usage_columns,
+    usage_facts,
     usage_notes,
     usage_rows,
 )
@@ -56,11 +56,10 @@ def usage(
     except InvalidInput as error:
         raise UsageError(f"--month: {error.problem}") from None
     stores = context.stores
-    notes = usage_notes(stores, month, now)
     if as_json:
-        rows = [*usage_rows(stores, month, per)]
-        print_json({"month": str(month), "rows": rows, "notes": [*map(asdict, notes)]})
+        print_json(usage_facts(stores, month, per, now))
         return
+    notes = usage_notes(stores, month, now)
     if as_csv:
         csv.writer(sys.stdout).writerows(csv_rows(stores, month, per))
     elif rows := [*usage_rows(stores, month, per)]:

@@ -39,6 +39,7 @@ KeyScope = Literal[
     "schedules",
     "content",
     "accounts",
+    "usage",
 ]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
@@ -79,7 +80,8 @@ class ApiKey(Strict):
     endpoints (manage them, and send events), secrets (read an endpoint's secret),
     schedules (manage the application's recurring schedules),
     content (read the kept content of the application's sent messages),
-    accounts (manage tenants' accounts at providers, without reading their secrets)."""
+    accounts (manage tenants' accounts at providers, without reading their secrets),
+    usage (read the monthly sums of all applications and tenants)."""
     channels: tuple[ChannelName, ...] | None = None
     """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)

@@ -23,6 +23,7 @@ EventName = Literal[
     "routed",
     "skipped",
     "opted_out",
+    "clicked",
     "reached",
     "missed",
     "acknowledged",
@@ -49,6 +50,7 @@ class CallbackSettings(Strict):
     """The statuses to report. You can also add "cancelled", "skipped", "routed" and "sent"; the
     last two cost one webhook per notification.
     "opted_out" reports that a recipient has unsubscribed, complained or replied STOP.
+    "clicked" reports the first click on a link in an email whose provider has report_clicks.
     "reached" and "missed" report the result of a run, and "acknowledged" that somebody has
     acknowledged a sequence, whatever channels says."""
     channels: tuple[ChannelName, ...] = CHANNELS

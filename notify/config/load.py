@@ -49,6 +49,7 @@ from notify.config.providers import (
     ProfileProvider,
     SmtpProvider,
     build_provider_validators,
+    reports_clicks,
 )
 from notify.config.push import PushSettings
 from notify.config.secrets import find_file, with_passwords
@@ -419,13 +420,16 @@ class _Loader:
         if channel is None or self.for_application:
             return None if path in self.problems else channel
         self._check_providers(path, channel)
+        main_is_valid = self.root / "notify.toml" not in self.problems
         for number, provider in enumerate(channel.providers):
             if isinstance(provider, SmtpProvider) and (spec := provider.receipt_spec):
                 key = "secret_file" if spec.format == "dsn" else "url"
-                main_is_valid = self.root / "notify.toml" not in self.problems
                 if main_is_valid and getattr(settings.receipts, key) is None:
                     problem = f"needs receipts.{key} in notify.toml"
                     self._add_problem(path, f"providers.{number}.receipts: {problem}")
+            elif reports_clicks(provider) and main_is_valid and not settings.receipts.url:
+                problem = "needs receipts.url in notify.toml"
+                self._add_problem(path, f"providers.{number}.report_clicks: {problem}")
         keep = settings.archive.keep
         if keep is not None and keep < channel.send.retention:
             problem = "must not be longer than archive.keep: until then a letter can be replayed"

@@ -576,6 +576,10 @@ class ReceiptSpec(Strict):
     states: dict[ReceiptState, tuple[Scalar, ...]] = Field(min_length=1)
     # Statuses, or values by their paths, of the events that are dropped.
     ignored: tuple[EventValues | Scalar, ...] = ()
+    # The same for clicks on a link, which are dropped unless the provider has ``report_clicks``.
+    clicked: tuple[EventValues | Scalar, ...] = ()
+    # The link that was clicked. It is never stored.
+    link: Paths = ()
     # Statuses, or values by their paths, of the events that are clearly an unsubscribe from email,
     # or a failure because of an opt-out of WhatsApp's marketing.
     unsubscribes: tuple[EventValues | Scalar, ...] = ()

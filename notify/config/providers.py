@@ -318,6 +318,9 @@ class ProfileProvider(AnyProvider):
     click_tracking: bool = True
     """For an email API: false keeps the vendor from rewriting links. With true, the account's
     setting at the vendor applies, except to urgent email and secret templates."""
+    report_clicks: bool = False
+    """For an email API: true records the first click that the vendor reports, as clicked_at.
+    Click tracking must be switched on at the vendor, and may need the recipients' consent."""
     url_file: SecretFile | None = None
     """A file with the URL to which requests go, instead of the recipient's URL."""
     allow: Networks = ()
@@ -540,6 +543,7 @@ class ProfileProvider(AnyProvider):
         if not self.click_tracking and not self.profile.no_click_tracking:
             problem = f"the profile {self.profile.name} cannot switch it off; do that at the vendor"
             raise ValueError(f"click_tracking: {problem}")
+        _check_report_clicks(self)
         return self
 
     @model_validator(mode="after")
@@ -816,6 +820,9 @@ class SmtpProvider(AnyProvider):
     click_tracking: bool = True
     """false adds the headers that keep Mailgun, Postmark and SendGrid from rewriting links.
     Urgent email and secret templates always have them."""
+    report_clicks: bool = False
+    """true records the first click on a link that the vendor reports, as clicked_at.
+    Click tracking must be switched on at the vendor, and may need the recipients' consent."""
     receipts: Annotated[MailProfile | None, BeforeValidator(mail_profile_named)] = Field(
         default=None, repr=False
     )
@@ -874,6 +881,7 @@ class SmtpProvider(AnyProvider):
                 by = f"by receipts {self.receipts.name}" if self.receipts else "without receipts"
                 raise ValueError(f"{key}: is {'required' if needed else 'not used'} {by}")
         self._check_receipt_key("receipts_secret_file")
+        _check_report_clicks(self)
         return self
 
     @cached_property
@@ -887,6 +895,21 @@ class SmtpProvider(AnyProvider):
     @property
     def receipt_key(self) -> SecretStr | None:
         return self.receipts_secret_file
+
+
+def reports_clicks(provider: AnyProvider) -> bool:
+    return isinstance(provider, ProfileProvider | SmtpProvider) and provider.report_clicks
+
+
+def _check_report_clicks(provider: ProfileProvider | SmtpProvider) -> None:
+    spec = provider.receipt_spec
+    if provider.report_clicks and not (spec and spec.clicked):
+        raise ValueError(
+            "report_clicks: needs receipts that have clicks, such as those of Amazon SES, Mailgun,"
+            " Postmark, Resend and SendGrid"
+        )
+    if provider.report_clicks and not provider.click_tracking:
+        raise ValueError("report_clicks: cannot be combined with click_tracking = false")
 
 
 def load_class(name: str) -> Callable[..., Any]:

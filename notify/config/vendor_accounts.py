@@ -6,7 +6,7 @@ from typing import Final, TypeGuard
 
 from notify.config.file_values import files_of
 from notify.config.profiles import RECEIPT_URL
-from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
+from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider, reports_clicks
 from notify.config.settings import Settings
 from notify.core.channels import has_phone_numbers
 from notify.core.receipts import DeliveryReceipt
@@ -48,7 +48,7 @@ def sharing_providers(settings: Settings, receipt: DeliveryReceipt) -> list[str]
     found = on_same_account(settings, receipt.channel, receipt.provider)
     if found and receipt.generation and _gets_own_urls(found[0]):
         return []
-    return [each.name for each in found[1:]]
+    return [each.name for each in found[1:] if reports_clicks(each) or not receipt.is_click]
 
 
 def account_warnings(settings: Settings) -> Iterator[str]:
@@ -65,6 +65,11 @@ def _ineffective(providers: Sequence[AnyProvider]) -> Iterator[str]:
         own = [each for each in providers if each.vendor_account == account]
         if len(own) == 1:
             yield f"provider {own[0].name}: no other provider has the vendor_account {account}"
+        elif len({*map(reports_clicks, own)}) > 1:
+            yield (
+                f"only some providers of the vendor_account {account} have report_clicks; give the"
+                " vendor the URL of one of those, or all clicks are discarded"
+            )
         elif len({_format_of(each) for each in own}) > 1:
             yield (
                 f"the providers of the vendor_account {account} have different profiles, but a URL"

@@ -64,6 +64,8 @@ class Cause(StrEnum):
     EXPIRED = "expired"
     ALL_READ = "all_read"
     ALL_UNWANTED = "all_unwanted"
+    TOO_FREQUENT = "too_frequent"
+    """Other runs have the places of ``at_most``. The event's ``code`` may name one."""
     # A digest's items have changed.
     CLOSED = "closed"
     SPLIT = "split"

@@ -68,6 +68,7 @@ class Reason(StrEnum):
     ALREADY_READ = "already_read"
     ALREADY_DELIVERED = "already_delivered"
     EXCLUDED = "excluded"
+    TOO_FREQUENT = "too_frequent"
     # Why a tenant's event, or its delivery, was skipped.
     NO_ENDPOINT = "no_endpoint"
     ENDPOINT_DELETED = "endpoint_deleted"

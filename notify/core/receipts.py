@@ -16,6 +16,11 @@ VERSION: Final = 1
 OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe", "tenant")
 _OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
 
+CLICKED: Final = "clicked"
+CLICK_CODE: Final = "(clicked)"
+"""With the state ``UNLISTED``, this is a click. No vendor's status is stored with parentheses.
+Release 0.9 can read that form, and takes no action on it."""
+
 
 class ReceiptState(StrEnum):
     """The status in a receipt, independent of the vendor's own terms."""
@@ -64,6 +69,16 @@ class DeliveryReceipt:
     unsubscribe: bool = False
     unwanted: bool = False
     tenant: str = ""
+
+    @property
+    def is_click(self) -> bool:
+        """Whether somebody has clicked a link in the email. That says nothing about its state."""
+        return self.state is ReceiptState.UNLISTED and self.code == CLICK_CODE
+
+    @property
+    def event(self) -> str:
+        """The word for what it reports."""
+        return CLICKED if self.is_click else self.state
 
     @property
     def refuses_marketing(self) -> bool:

@@ -85,6 +85,8 @@ class NotificationRecord:
     created_at: datetime
     changed_at: datetime
     sent_at: datetime | None = None
+    clicked_at: datetime | None = None
+    """The first click on a link in it that its provider has reported."""
     template: str | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
     callback: str | None = None

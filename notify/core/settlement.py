@@ -92,6 +92,9 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
     own = (each for each in receipts if is_of_recipient(each, record))
     for receipt in sorted(own, key=lambda r: (r.received_at, r.at, r.state, r.code)):
         parts = receipt.parts or (record.parts if receipt.provider == record.provider else None)
+        if receipt.is_click:
+            record = record if record.clicked_at else replace(record, clicked_at=receipt.at)
+            continue
         if receipt.state is ReceiptState.DELIVERED:
             arrived[receipt.provider].add(receipt.part)
             counts = record.state not in (State.DELIVERED, State.UNDELIVERED)

@@ -31,6 +31,7 @@ DELIBERATE_REASONS: Final = frozenset(
         *(Reason.CANCELLED, Reason.ERASED, Reason.OPTED_OUT, Reason.LEFT_TOPIC),
         *(Reason.ALREADY_READ, Reason.TENANT_DELETED, Reason.NOT_ON_ALLOWLIST),
         *(Reason.NO_ENDPOINT, Reason.ENDPOINT_DELETED, Reason.EXCLUDED, Reason.ALREADY_DELIVERED),
+        Reason.TOO_FREQUENT,
     }
 )
 """The reasons that say that a notification was not wanted, or no longer."""

@@ -87,7 +87,7 @@ def check_states(wanted: RecordFilter) -> None:
 def _scheduled(
     wanted: RecordFilter, schedules: Schedules, current: CurrentRecords
 ) -> Page[Upcoming, str]:
-    if wanted.provider is not None:  # None has been chosen yet.
+    if wanted.provider is not None or wanted.clicked:  # None has been sent yet.
         return Page([], None)
     entries, following = list_upcoming(
         schedules,

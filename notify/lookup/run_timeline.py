@@ -81,6 +81,8 @@ def _events(run: Story, stores: Stores) -> Iterator[RunEvent]:
             name = locale.english_name or code
             template = run.details.template
             yield replace(event, text=f"workflow {template}, in {name}") if template else event
+        elif stored.cause == Cause.TOO_FREQUENT:
+            yield replace(event, id=code or None)
         elif kind == HistoryKind.DEFERRED:
             yield replace(event, until=read_time(code))
         elif kind not in STEP_ENDINGS:  # told with their messages
@@ -98,7 +100,7 @@ def _describe_message(
     if message.details.channel == "inbox" and message.state in SENT_STATES and run.record:
         item = stores.inbox.get(run.record.recipient_key, message.id)
         outcome = remark = "read" if item and item.read_at else "not read"
-    more = []
+    more = ["clicked"] if message.record and message.record.clicked_at else []
     for ending in endings:
         if ending.cause == Cause.NOT_DELIVERED and message.state is State.DELIVERED:
             more.append(f"{ending.detail}, so the workflow had already moved on")

@@ -105,6 +105,7 @@ def status_facts(
         **explained_facts(story),
         "may_have_arrived": story.may_have_arrived,
         "second_try": story.awaits_second_try,
+        "clicked_at": story.record and story.record.clicked_at,
         "timeline": [asdict(each) for each in timeline(story, replies)],
         "run": story.run_id,
         "records": [record_facts(record) for record in story.records],
@@ -132,6 +133,8 @@ def _receipt_facts(applied: AppliedReceipt) -> dict[str, Any]:
     """Shows the masked copy that a receipt names, and not the hash of an address."""
     facts = asdict(applied.receipt) | {"conflict": applied.conflict}
     del facts["recipient_key"], facts["unwanted"]
+    if applied.receipt.is_click:
+        facts |= {"state": applied.receipt.event, "code": ""}
     return facts | {"copy": applied.copy and applied.copy.recipient}
 
 

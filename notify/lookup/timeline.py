@@ -14,7 +14,7 @@ from notify.core.copies import SEPARATE
 from notify.core.family import parent_kind
 from notify.core.kinds import PARENT_KINDS
 from notify.core.outcomes import Reason
-from notify.core.receipts import ReceiptState
+from notify.core.receipts import CLICKED, ReceiptState
 from notify.core.record import State
 from notify.core.runs import EVENT, ROUTER, HistoryKind, left_its_digest
 from notify.core.second_tries import SECOND
@@ -40,7 +40,8 @@ _REPLAYS: Final = {
     "waiting": "replay by {} has not reached it yet",
     "left out": "replay by {} skipped it",
 }
-_RECEIPT_TONES: Final[Mapping[ReceiptState, Tone]] = {
+_RECEIPT_TONES: Final[Mapping[str, Tone]] = {
+    CLICKED: "good",
     ReceiptState.DELIVERED: "good",
     ReceiptState.UNDELIVERED: "bad",
 }
@@ -164,6 +165,7 @@ def _generation(story: Story, generation: int) -> Iterator[Event]:
     yield from _callbacks(story, generation, State.SENT)
     yield from _receipts(story, generation)
     yield from _callbacks(story, generation, State.DELIVERED, State.UNDELIVERED, *RESULT_EVENTS)
+    yield from _callbacks(story, generation, CLICKED)
 
     for letter in letters:
         if letter not in own:
@@ -326,19 +328,20 @@ def _receipts(story: Story, generation: int) -> Iterator[Event]:
     for each in story.receipts:
         if each.generation == generation:
             receipt = each.receipt
+            code = "" if receipt.is_click else receipt.code
             details = _texts(
-                _code(receipt.code, receipt.detail) or receipt.detail,
+                _code(code, receipt.detail) or receipt.detail,
                 each.conflict and "this contradicts what else is known, and does not count",
                 not (each.of_recipient or each.copy)
                 and "it names neither the recipient nor a copy, and does not count",
             )
             about = f" for {each.copy.kind} {each.copy.recipient}" if each.copy else ""
-            state = receipt.state.replace("_", " ")
+            state = receipt.event.replace("_", " ")
             yield Event(
                 at=receipt.at,
                 title=f"receipt from {receipt.provider}{about}: {state}",
                 details=details,
-                tone=_RECEIPT_TONES.get(receipt.state, "warn"),
+                tone=_RECEIPT_TONES.get(receipt.event, "warn"),
             )
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final, Literal, get_args
 
@@ -75,6 +75,14 @@ def _row(names: Sequence[str], sums: UsageSum) -> dict[str, Any]:
         row["country"] = country_code(destination)
     segments = sums.segments if has_segments(row["channel"] or "") else None
     return row | {"messages": sums.messages, "segments": segments}
+
+
+def usage_facts(
+    stores: Stores, month: Month, per: Sequence[Dimension], now: datetime
+) -> dict[str, Any]:
+    """The JSON of the command and of the API. Raises ``StoreUnavailable``."""
+    notes = [*map(asdict, usage_notes(stores, month, now))]
+    return {"month": str(month), "rows": [*usage_rows(stores, month, per)], "notes": notes}
 
 
 def csv_rows(stores: Stores, month: Month, per: Sequence[Dimension]) -> Iterator[list[str]]:

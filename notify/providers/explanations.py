@@ -336,6 +336,11 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "nothing",
         _NOT_DELIVERED,
     ),
+    Reason.TOO_FREQUENT: Explanation(
+        "the person has already had as many runs of this workflow as its at_most allows",
+        "nothing",
+        _NOT_DELIVERED,
+    ),
     Reason.NO_ENDPOINT: Explanation(
         "none of its tenant's enabled endpoints wants the event's type",
         "nothing",

@@ -214,9 +214,14 @@ class Template:
             problem = f"must name a variable of {DECLARATION} that is not a list"
             problems.extend(
                 f"{folder / WORKFLOW}: {key}.by: {problem}"
-                for key, rule in self.workflow.digest_by_key.items()
-                if rule.by not in (None, *scalars)
+                for key, name in self.workflow.grouping_variables.items()
+                if name not in scalars
             )
+            if self.workflow.at_most and self.secret:
+                problems.append(
+                    f"{folder / WORKFLOW}: at_most: cannot be used in a secret template, because"
+                    " a new code usually replaces the one that was sent"
+                )
         elif declaration.trusted:
             problems.append(f"{path}: trusted: needs {WORKFLOW}, because only runs have a tenant")
         found = declaration.text_problems(self.workflow is not None)

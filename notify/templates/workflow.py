@@ -20,6 +20,7 @@ from notify.config.types import Duration, Strict, Whole
 from notify.core.channels import CHANNEL_SPECS, PREFERENCE_CHANNELS
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.core.quiet_hours import parse_quiet_hours
+from notify.core.times import duration_text
 
 PREFERENCES_URL: Final = "preferences_url"
 """The variable that every workflow can use without declaring it."""
@@ -97,6 +98,19 @@ class DigestRule(Strict):
         return self
 
 
+class AtMost(Strict):
+    """How often one person gets the workflow. Further runs are skipped."""
+
+    runs: Whole = Field(ge=1, le=100)
+    per: Duration
+    by: str | None = None
+    """The variable whose values are each counted separately."""
+
+    def __str__(self) -> str:
+        by = f" for each {self.by}" if self.by else ""
+        return f"{self.runs} run{'s' * (self.runs > 1)} per {duration_text(self.per)}{by}"
+
+
 # The tags are no valid names, so the key in an error leaves them out.
 _Digests = Annotated[
     Annotated[DigestRule, Tag("{}")] | Annotated[tuple[DigestRule, ...], Tag("[]")],
@@ -122,6 +136,7 @@ class Workflow(Strict):
     """The channels that are used at once, outside the steps."""
     steps: tuple[Step, ...] = ()
     digest: _Digests | None = None
+    at_most: AtMost | None = None
     requires_tenant: bool = False
     """Whether a run without a tenant is refused, so that the files can rely on ``tenant.id``."""
 
@@ -149,6 +164,13 @@ class Workflow(Strict):
         return {key: each for key, each in rules.items() if each.condition}
 
     @property
+    def grouping_variables(self) -> Mapping[str, str]:
+        """The variable that each ``by`` names, by its rule's place in the file."""
+        rules: dict[str, DigestRule | AtMost | None] = {**self.digest_by_key}
+        rules["at_most"] = self.at_most
+        return {key: each.by for key, each in rules.items() if each and each.by is not None}
+
+    @property
     def own_variables(self) -> tuple[str, ...]:
         """The variables that Notify sets."""
         return (PREFERENCES_URL, *DIGEST_VARIABLES) if self.digest else (PREFERENCES_URL,)
@@ -166,6 +188,8 @@ class Workflow(Strict):
                 approved = f" or {spec.template_file}" if spec.template_file else ""
                 yield f"{channel} has no content; add {', and '.join(groups)}{approved}"
         yield from self._digest_problems()
+        if self.at_most and self.digest:
+            yield "at_most: cannot be combined with a digest, which would lack the skipped items"
         used = set(self.always)
         for number, step in enumerate(self.steps, 1):
             used.update(step.send)

@@ -48,6 +48,7 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
         "always": _messages(plan, workflow.always),
         "digest": rule and _digest(evaluation, rule),
         "steps": steps,
+        **({"at_most": str(workflow.at_most)} if workflow.at_most else {}),
         **({"conditions": _conditions(evaluation, rule)} if workflow.conditional else {}),
     }
 

@@ -50,6 +50,7 @@ from notify.workflows.conditions import (
 from notify.workflows.digests import Digests
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.fan_out import FanOut
+from notify.workflows.frequency import Frequency
 from notify.workflows.local_times import too_late, until_local_time
 from notify.workflows.phones import phone_obstacles
 from notify.workflows.reach import reach_on
@@ -156,6 +157,7 @@ class Router:
         self.renderer = Renderer(self.workflows, settings)
         self.digests = Digests(stores, self.renderer, self._publish)
         self.fan_out = FanOut(stores)
+        self._frequency = Frequency(stores.ledger)
         self._now = now or (lambda: datetime.now(UTC))
 
     @property
@@ -201,12 +203,16 @@ class Router:
                 return waiting, events
             if (missed := too_late(evaluation)) and self._would_send(evaluation):
                 return missed, events
+            if refusal := self._frequency.admit(evaluation, self._retention):
+                return refusal, events
             if evaluation.run.kind is not Kind.DIGEST:  # its items have sent these
                 self._send_always(evaluation)
             outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
             if evaluation.state.digest == NO_DIGEST:
                 _apply_lifetime(evaluation)
             outcome = outcome or self._take_steps(evaluation)
+            has_ended = not isinstance(outcome, Waiting)
+            self._frequency.settle(evaluation, self._retention, has_ended=has_ended)
         except ConditionError as error:  # that of a digest
             return condition_failure(error.problem), events
         except (ConfigError, InvalidNotification) as error:
@@ -345,7 +351,7 @@ class Router:
         if has_content and not lacks_tested_variables(evaluation, fitting):
             return False
         evaluation.steps_version = fitting
-        kept = {"category": newest.category, "quiet": newest.quiet}
+        kept = {"category": newest.category, "quiet": newest.quiet, "at_most": newest.at_most}
         evaluation.workflow = require_workflow(fitting).model_copy(update=kept)
         return True
 

@@ -327,6 +327,21 @@ ADDITIONS: Final = (
         name="tenant",
         statement="ALTER TABLE receipts ADD COLUMN tenant TEXT DEFAULT '' NOT NULL",
     ),
+    Addition(
+        number=39,
+        table="notifications",
+        kind="column",
+        name="clicked_at",
+        statement="ALTER TABLE notifications ADD COLUMN clicked_at BIGINT",
+    ),
+    Addition(
+        number=40,
+        table="notifications",
+        kind="index",
+        name="notifications_clicked",
+        statement="CREATE INDEX notifications_clicked ON notifications"
+        " (state, channel, latest, created_at, seq) WHERE clicked_at IS NOT NULL",
+    ),
 )
 
 

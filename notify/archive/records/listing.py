@@ -35,7 +35,7 @@ from notify.core.status import SENT_STATES
 ListPosition = tuple[int, int]
 """A record's ``created_at`` and ``seq``. Lists are in descending order of it."""
 Criterion = tuple[str, Any]
-"""An indexed column, or "label", and the value that it must have."""
+"""An indexed column, "label" or "clicked", and the value that it must have."""
 
 EXAMINED: Final = 3000
 """How many entries of one state and channel a bounded search checks for one page."""
@@ -73,7 +73,9 @@ class _Range:
         query = query.where(index.state == self.state, index.channel == self.channel)
         if name != "label":
             query = query.where(index.latest)
-        if name:
+        if name == "clicked":
+            query = query.where(was_clicked(bool(value)))
+        elif name:
             query = query.where(index[name] == value)
         if listing.before:
             query = query.where(tuple_(index.created_at, index.seq) < listing.before)
@@ -102,10 +104,18 @@ class _Range:
                 labels = NOTIFICATION_LABELS.alias().c
                 found = select(labels.seq).where(labels.seq == columns.seq, labels.label == value)
                 yield found.limit(1).scalar_subquery().is_not(None)
+            elif name == "clicked":
+                yield was_clicked(value, by_index=False)
             else:
                 yield columns[name] + "" == value  # The expression hides the column's own index.
         if self.hide_internal:
             yield func.coalesce(columns.application, "").not_in(_INTERNAL)
+
+
+def was_clicked(wanted: bool, *, by_index: bool = True) -> ColumnElement[bool]:
+    """Returns the condition that a record has a click, or that it has none."""
+    at = NOTIFICATIONS.c.clicked_at if by_index else NOTIFICATIONS.c.clicked_at + 0
+    return at.is_not(None) if wanted else at.is_(None)
 
 
 def select_positions(

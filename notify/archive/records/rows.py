@@ -49,6 +49,7 @@ _get_encoded: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _ENCODED))
 _RESULT: Final = NOTIFICATIONS.c.keys().index("result")
 _MOVED: Final = NOTIFICATIONS.c.keys().index("moved")
 _SECOND_TRY_UNTIL: Final = NOTIFICATIONS.c.keys().index("second_try_until")
+_CLICKED_AT: Final = NOTIFICATIONS.c.keys().index("clicked_at")
 _IS_SECOND_TRY: Final = NOTIFICATIONS.c.keys().index("is_second_try")
 get_bookkeeping: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, ("seq", "change", "latest")))
 _OUTCOME: Final = ("state", "changed_at", "reason", "code")
@@ -85,6 +86,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
         created_at=micros(record.created_at),
         changed_at=micros(record.changed_at),
         sent_at=micros(record.sent_at),
+        clicked_at=micros(record.clicked_at),
         second_try_until=micros(record.second_try_until),
         seq=seq,
         change=change,
@@ -145,6 +147,7 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
         created_at=instant(created_at),
         changed_at=instant(changed_at),
         sent_at=instant(sent_at),
+        clicked_at=instant(row[_CLICKED_AT]),
         second_try_until=instant(row[_SECOND_TRY_UNTIL]),
         is_second_try=bool(row[_IS_SECOND_TRY]),
         labels={} if labels == "{}" else json.loads(labels),

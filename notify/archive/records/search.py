@@ -19,7 +19,13 @@ from sqlalchemy import (
 )
 
 from notify.archive.columns import clean
-from notify.archive.records.listing import Criterion, Listing, ListPosition, select_positions
+from notify.archive.records.listing import (
+    Criterion,
+    Listing,
+    ListPosition,
+    select_positions,
+    was_clicked,
+)
 from notify.archive.records.rows import CHANGES, MAX_TEXT, STATES, label_key, record_from_row
 from notify.archive.schema import META, NOTIFICATION_LABELS, NOTIFICATIONS
 from notify.core.channels import CHANNELS, PHONE_CHANNELS, has_phone_numbers
@@ -67,6 +73,7 @@ class RecordFilter:
     state: State | Collection[State] | None = None
     result: Result | Collection[Result] | None = None
     """Selects the runs with this result, or with one of these."""
+    clicked: bool | None = None
     channel: str | None = None
     template: str | None = None
     labels: Mapping[str, str] | Sequence[tuple[str, str]] = ()
@@ -173,6 +180,8 @@ def _listing(wanted: RecordFilter) -> Listing:
         for name in ("application", "template", "provider")
         if (value := getattr(wanted, name)) is not None
     ]
+    if wanted.clicked is not None:
+        criteria.append(("clicked", wanted.clicked))
     # No record has the number -1, so these positions lie just before all records of their time.
     since, until = ((micros(at), -1) if at else None for at in (wanted.since, wanted.until))
     return Listing(
@@ -239,6 +248,8 @@ def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
         found.append(columns.state.in_(wanted.states))
     if wanted.result:
         found.append((columns.result + "").in_(wanted.results))  # which hides its index
+    if wanted.clicked is not None:
+        found.append(was_clicked(wanted.clicked, by_index=False))
     if wanted.application is not None:
         # SQLite cannot know that an application has more rows than a recipient: hide its index.
         application = columns.application + "" if _is_lookup(wanted) else columns.application

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import datetime
+from typing import Final
 
 from sqlalchemy import Connection, delete, select, tuple_, update
 
@@ -23,13 +24,15 @@ from notify.archive.records.writing import (
     save_receipts,
     save_records,
 )
-from notify.archive.schema import CALLBACKS, NOTIFICATIONS, RECEIPTS
+from notify.archive.schema import NOTIFICATIONS, RECEIPTS
 from notify.core.callbacks import CallbackEvent
-from notify.core.receipts import AppliedReceipt, DeliveryReceipt
+from notify.core.receipts import CLICK_CODE, AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.settlement import apply_receipt
 from notify.core.suppression_causes import OPTED_OUT
 from notify.core.times import instant, micros
+
+_EVENTS: Final = {str(each): each for each in (*Result, *State)}
 
 
 class RecordStore(Database):
@@ -141,7 +144,9 @@ class RecordStore(Database):
             lock_records(connection)
             mark = update(RECEIPTS).where(columns.identity.in_(new)).values(stray=True)
             named = columns.channel, columns.provider, columns.id, columns.provider_id
-            strays = other_senders(connection, connection.execute(mark.returning(*named)).all())
+            rows = connection.execute(mark.returning(*named, columns.code)).all()
+            # People still click when an email's record is long gone.
+            strays = other_senders(connection, [e for e in rows if e.code != CLICK_CODE])
             deleted = connection.execute(delete(RECEIPTS).where(columns.identity.in_(old))).rowcount
         return strays, deleted
 
@@ -157,7 +162,7 @@ class RecordStore(Database):
                         id=json.loads(row.webhook)["id"],
                         name=row.name,
                         generation=row.generation,
-                        state=State(row.state) if outbox is CALLBACKS else Result(row.state),
+                        state=_EVENTS.get(row.state, row.state),
                         at=instant(row.at),
                         published_at=instant(row.published_at),
                     )

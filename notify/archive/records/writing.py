@@ -29,7 +29,7 @@ from sqlalchemy import (
     update,
 )
 
-from notify.archive.callbacks import OUTBOXES, insert_callbacks
+from notify.archive.callbacks import OUTBOXES, insert_callbacks, insert_click_callbacks
 from notify.archive.columns import clean
 from notify.archive.database import among, among_json, insert_rows, update_rows
 from notify.archive.receipts import (
@@ -67,7 +67,7 @@ from notify.archive.subscriptions import Subscriptions
 from notify.core.kinds import Kind
 from notify.core.logged_send_at import lost_send_time
 from notify.core.partitions import partition_of
-from notify.core.receipts import DeliveryReceipt
+from notify.core.receipts import CLICKED, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import left_its_digest
 from notify.core.second_tries import with_first_delivery
@@ -232,6 +232,8 @@ def _merge(
             delete_records(connection, [other.id], columns.generation == other.generation)
             del generations[other.generation], numbers[other.id, other.generation]
         old = generations.get(record.generation)
+        if old and old.clicked_at:
+            record = replace(record, clicked_at=old.clicked_at)
         if old is None or _progress(record) > _progress(old):
             generations[record.generation] = record
             news.append(record)
@@ -239,6 +241,8 @@ def _merge(
             generations[record.generation] = replace(
                 record, state=old.state, changed_at=old.changed_at, reason=old.reason, code=old.code
             )
+        elif record.clicked_at and not old.clicked_at:
+            record = generations[record.generation] = replace(old, clicked_at=record.clicked_at)
         else:
             continue
         replaced.append((old, generations[record.generation]))
@@ -266,6 +270,10 @@ def _merge(
     _write_changes(connection, before, numbers)
     named = filter(subscriptions.include, counted)
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
+    if clicked := [new for old, new in replaced if new.clicked_at and not (old and old.clicked_at)]:
+        insert_click_callbacks(
+            connection, (e for e in clicked if subscriptions.include(e, CLICKED))
+        )
     return news
 
 

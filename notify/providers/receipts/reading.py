@@ -23,7 +23,7 @@ from notify.config.zonenames import zone
 from notify.core.channels import CHANNELS, has_phone_numbers
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import DeliveryFailure, Reason
-from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.receipts import CLICK_CODE, DeliveryReceipt, ReceiptState
 from notify.errors import ForgedReceipt, InvalidInput
 from notify.providers.http.answers import (
     PROVIDER_ID,
@@ -154,7 +154,7 @@ def read_receipt(
 ) -> DeliveryReceipt | IgnoredEvent:
     """Translates one event, which may be any JSON value."""
     word = first(event, spec.state)
-    if is_listed(event, word, spec.ignored):
+    if is_listed(event, word, (*spec.ignored, *spec.clicked)):
         return IgnoredEvent.IGNORED
     id, generation, provider_id = _identify(event, spec, scope)
     if not id and not provider_id:
@@ -184,6 +184,35 @@ def read_receipt(
         recipient_key=hash_recipient(scope.channel, address) if address else "",
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
+        tenant=scope.tenant,
+    )
+
+
+def read_click(
+    event: Any, spec: ReceiptSpec, scope: ReceiptScope, now: datetime, own_url: str | None
+) -> DeliveryReceipt | None:
+    """Translates a click. Returns None for any other event, and for a link below ``own_url``.
+
+    Who opens their preferences or unsubscribes has shown no interest in the email. No link is kept,
+    because even its path may be a secret.
+    """
+    id, generation, provider_id = _identify(event, spec, scope)
+    if not (is_listed(event, first(event, spec.state), spec.clicked) and (id or provider_id)):
+        return None
+    if own_url and _text(event, spec.link, _ANY_TEXT).startswith(f"{own_url}/"):
+        return None
+    address = bare_address(_text(event, spec.recipient, _ADDRESS))
+    return DeliveryReceipt(
+        channel=scope.channel,
+        provider=scope.provider,
+        state=ReceiptState.UNLISTED,
+        code=CLICK_CODE,
+        at=read_time(first(event, spec.at), spec.zone, now),
+        received_at=now,
+        id=id or None,
+        generation=int(generation) if id and generation else None,
+        provider_id=provider_id or None,
+        recipient_key=hash_recipient(scope.channel, address) if address else "",
         tenant=scope.tenant,
     )
 

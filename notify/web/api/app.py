@@ -31,6 +31,7 @@ from notify.web.api import (
     tenants,
     topics,
     tracking,
+    usage,
 )
 from notify.web.api.grouping import GroupCommit
 from notify.web.api.health import health_router
@@ -90,6 +91,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(broadcasts.router)
     app.include_router(schedules.router)
     app.include_router(sequences.router)
+    app.include_router(usage.router)
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())

@@ -144,6 +144,42 @@ def recipient_opted_out(
     """Posted to the application that sent the notification, if its `events` has `opted_out`."""
 
 
+class Click(BaseModel):
+    """A link in an email was clicked for the first time. The event does not name the link."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str = Field(examples=["shop:order-7"])
+    state: Literal["clicked"]
+    sequence: Literal[0]
+    """The notification's own state has not changed."""
+    at: datetime
+    channel: str
+    provider: str | None
+    reason: str | None
+    """Always null."""
+    generation: int
+    labels: dict[str, str]
+
+
+class ClickBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["notification.clicked"]
+    timestamp: datetime
+    data: Click
+
+
+@router.post("notification-clicked", response_class=Response, response_description=_ACKNOWLEDGED)
+def notification_clicked(
+    body: ClickBody,
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
+) -> None:
+    """Posted to the application that sent the email, if its `events` has `clicked`."""
+
+
 class DisabledEndpoint(BaseModel):
     """Notify has disabled a tenant's endpoint."""
 

@@ -319,6 +319,8 @@ class NotificationSummary(_Answer):
     """Whether it was undelivered, and its second try through another provider has no result yet."""
     created_at: datetime | None = None
     sent_at: datetime | None = None
+    clicked_at: datetime | None = None
+    """When a link in the email was first clicked, if its provider has `report_clicks`."""
     changed_at: datetime | None = None
     send_at: datetime | None = None
     """Set while the notification is scheduled."""
@@ -478,6 +480,8 @@ class ListQuery(_PageRequest):
     """Repeat the parameter to list notifications in any of several states."""
     result: Result | None = None
     """Lists only the runs with this result."""
+    clicked: bool | None = None
+    """Lists only the notifications with a `clicked_at`, or only those without."""
     channel: Channel | None = None
     template: str | None = None
     tenant: TenantId | None = None

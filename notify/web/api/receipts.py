@@ -26,6 +26,7 @@ from notify.broker.publisher import publish_outcome
 from notify.broker.topology import RECEIPTS, REPLIES
 from notify.config import AnyProvider, ProfileProvider, Settings
 from notify.config.profiles import ReceiptSpec, ReplySpec
+from notify.config.providers import reports_clicks
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, encode_receipt
 from notify.core.replies import Reply, ReplyText, encode_reply
@@ -42,6 +43,7 @@ from notify.providers.receipts.reading import (
     IgnoredEvent,
     answer_handshake,
     authorize,
+    read_click,
     read_events,
     read_receipt,
     reply_spec,
@@ -204,7 +206,7 @@ async def _take(
             _report_unreadable(services, scope.provider, result)
             state = IgnoredEvent.UNIDENTIFIED
         else:
-            state = result.state if isinstance(result, DeliveryReceipt) else result
+            state = result.event if isinstance(result, DeliveryReceipt) else result
         name = result.provider if isinstance(result, Reply) else scope.provider
         services.metrics.receipt_events.labels(scope.channel, name, state).inc()
     return None
@@ -240,6 +242,7 @@ def _read(
     if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
         raise ProblemError("too-large", f"the body has more than {exceeded}")
     settings, now = services.settings, request.received_at
+    takes_clicks = reports_clicks(provider)
     outage: LedgerUnavailable | None = None
 
     def find(providers: Sequence[ProfileProvider], numbers: Sequence[str]) -> Owner | None:
@@ -254,6 +257,9 @@ def _read(
 
     results: list[DeliveryReceipt | ReplyResult] = []
     for event in read_events(request, provider, spec):
+        if takes_clicks and (click := read_click(event, spec, scope, now, settings.links.url)):
+            results.append(click)
+            continue
         reply = read_reply(event, provider, scope, settings, now, find)
         results += reply or [read_receipt(event, spec, scope, now)]
     return results

@@ -85,7 +85,7 @@ def _attempts_up_to(story: Story, generation: int) -> int:
 
 def _receipt(story: Story) -> dict[str, Any] | None:
     """Returns the receipt that has decided the state, or else the latest."""
-    own = (each for each in story.receipts if each.of_recipient)
+    own = (each for each in story.receipts if each.of_recipient and not each.receipt.is_click)
     receipts = [each.receipt for each in own if each.generation == story.generation]
     deciding = [each for each in receipts if each.state == str(story.state)]
     return next(map(asdict, deciding or reversed(receipts)), None)

@@ -39,12 +39,16 @@ import type {
   Status,
   StatusSummary,
   Suppression,
+  Usage,
+  UsageDimension,
 } from "./types.js";
 
 export interface NotificationFilter extends Paging, OfTenant {
   state?: State | readonly State[];
   /** Lists only the runs with this result. */
   result?: RunResult;
+  /** Lists only the notifications with a `clicked_at`, or only those without. */
+  clicked?: boolean;
   channel?: Channel;
   template?: string;
   labels?: Record<string, string>;
@@ -340,6 +344,11 @@ export class Client {
   async preferences(id: Id, options: OfTenant & { language?: string } = {}): Promise<CategoryPreferences[]> {
     const path = `${personPath(id)}/preferences`;
     return (await this.#transport.call<Schemas["EffectivePreferences"]>("GET", path, { query: { ...options } })).categories;
+  }
+
+  /** Counts what all applications have sent in a month, such as "2027-01". Needs the scope `usage`. */
+  async usage(query: { month?: string; per?: UsageDimension | UsageDimension[] } = {}): Promise<Usage> {
+    return this.#transport.call("GET", "/usage", { query });
   }
 
   /** Returns the categories, with their texts in this language or the nearest one. */

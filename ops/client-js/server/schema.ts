@@ -1011,6 +1011,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/usage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Usage
+         * @description Counts the messages and SMS segments that all applications have sent in a month.
+         */
+        get: operations["get_usage"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/people/{id}/links": {
         parameters: {
             query?: never;
@@ -1189,6 +1209,26 @@ export interface webhooks {
          * @description Posted to the application that sent the notification, if its `events` has `opted_out`.
          */
         post: operations["recipient_opted_outrecipient_opted_out_post"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "notification-clicked": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Notification Clicked
+         * @description Posted to the application that sent the email, if its `events` has `clicked`.
+         */
+        post: operations["notification_clickednotification_clicked_post"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1838,6 +1878,65 @@ export interface components {
          * @enum {string}
          */
         ChoiceSource: "required" | "person" | "person_for_tenant" | "tenant" | "default";
+        /**
+         * Click
+         * @description A link in an email was clicked for the first time. The event does not name the link.
+         */
+        Click: {
+            /**
+             * Id
+             * @example shop:order-7
+             */
+            id: string;
+            /**
+             * State
+             * @constant
+             */
+            state: "clicked";
+            /**
+             * Sequence
+             * @description The notification's own state has not changed.
+             * @constant
+             */
+            sequence: 0;
+            /**
+             * At
+             * Format: date-time
+             */
+            at: string;
+            /** Channel */
+            channel: string;
+            /** Provider */
+            provider: string | null;
+            /**
+             * Reason
+             * @description Always null.
+             */
+            reason: string | null;
+            /** Generation */
+            generation: number;
+            /** Labels */
+            labels: {
+                [key: string]: string;
+            };
+        };
+        /**
+         * ClickBody
+         * @description An event in the format of Standard Webhooks.
+         */
+        ClickBody: {
+            /**
+             * Type
+             * @constant
+             */
+            type: "notification.clicked";
+            /**
+             * Timestamp
+             * Format: date-time
+             */
+            timestamp: string;
+            data: components["schemas"]["Click"];
+        };
         /**
          * ConditionPreview
          * @description The result of one of a workflow's conditions, for the values of a preview.
@@ -3444,6 +3543,11 @@ export interface components {
             created_at?: string | null;
             /** Sent At */
             sent_at?: string | null;
+            /**
+             * Clicked At
+             * @description When a link in the email was first clicked, if its provider has `report_clicks`.
+             */
+            clicked_at?: string | null;
             /** Changed At */
             changed_at?: string | null;
             /**
@@ -3603,6 +3707,11 @@ export interface components {
             created_at?: string | null;
             /** Sent At */
             sent_at?: string | null;
+            /**
+             * Clicked At
+             * @description When a link in the email was first clicked, if its provider has `report_clicks`.
+             */
+            clicked_at?: string | null;
             /** Changed At */
             changed_at?: string | null;
             /**
@@ -5136,6 +5245,71 @@ export interface components {
              */
             next: string | null;
         };
+        /** Usage */
+        Usage: {
+            /**
+             * Month
+             * @example 2027-01
+             */
+            month: string;
+            /**
+             * Rows
+             * @description By day if that is in `per`, and otherwise the largest first.
+             */
+            rows: components["schemas"]["UsageRow"][];
+            /**
+             * Notes
+             * @description Read these before you bill from the rows.
+             */
+            notes: components["schemas"]["UsageWarning"][];
+        };
+        /**
+         * UsageRow
+         * @description A channel's sums. It has the fields in `per`, which are null for messages without a value.
+         */
+        UsageRow: {
+            /** Day */
+            day?: string | null;
+            /** Application */
+            application?: string | null;
+            /** Tenant */
+            tenant?: string | null;
+            /** Provider */
+            provider?: string | null;
+            /** Country */
+            country?: string | null;
+            /**
+             * Channel
+             * @description Null for messages that were recovered after a restore of the archive.
+             */
+            channel: string | null;
+            /**
+             * Messages
+             * Format: int64
+             * @description The messages that a provider has accepted.
+             */
+            messages: number;
+            /**
+             * Segments
+             * @description Null on a channel without segments.
+             */
+            segments: number | null;
+        };
+        /**
+         * UsageWarning
+         * @description A reason why the figures may be too low.
+         */
+        UsageWarning: {
+            /**
+             * Cause
+             * @example behind
+             * @example restored
+             * @example estimated
+             */
+            cause: string;
+            /** Text */
+            text: string;
+        };
         /**
          * WaitSummary
          * @description What a notification waits for.
@@ -5181,6 +5355,8 @@ export interface operations {
                 state?: components["schemas"]["State"][] | components["schemas"]["State"];
                 /** @description Lists only the runs with this result. */
                 result?: components["schemas"]["Result"] | null;
+                /** @description Lists only the notifications with a `clicked_at`, or only those without. */
+                clicked?: boolean | null;
                 channel?: components["schemas"]["Channel"] | null;
                 template?: string | null;
                 tenant?: string | null;
@@ -11109,6 +11285,76 @@ export interface operations {
             };
         };
     };
+    get_usage: {
+        parameters: {
+            query?: {
+                /** @description `this`, `last`, or one of the 13 months before this one. Months are in UTC. */
+                month?: string;
+                /** @description Returns a row for each value of this. It can be repeated; the default is `application`. */
+                per?: ("day" | "application" | "tenant" | "provider" | "country")[];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sums. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Usage"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     create_links: {
         parameters: {
             query?: {
@@ -11716,6 +11962,35 @@ export interface operations {
         requestBody: {
             content: {
                 "application/json": components["schemas"]["OptOutBody"];
+            };
+        };
+        responses: {
+            /** @description Any 2xx status acknowledges the event, and 410 disables the callback. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    notification_clickednotification_clicked_post: {
+        parameters: {
+            query?: never;
+            header: {
+                /** @description The same for every retry of an event. */
+                "webhook-id": string;
+                /** @description Seconds since 1970. */
+                "webhook-timestamp": number;
+                /** @description As defined by Standard Webhooks. */
+                "webhook-signature": string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ClickBody"];
             };
         };
         responses: {

@@ -34,6 +34,7 @@ from notify_client.schedules import EarlyOccurrence, Occurrence, Schedule
 from notify_client.sequences import AcceptedSequence, Acknowledgement, SequenceStatus, StepStatus
 from notify_client.tenants import Account, Tenant, TenantTexts
 from notify_client.topics import BroadcastStatus, MissedRun
+from notify_client.usage import Usage, UsageRow
 
 __all__ = [
     "Accepted",
@@ -81,5 +82,7 @@ __all__ = [
     "TenantTexts",
     "TooLate",
     "Unavailable",
+    "Usage",
+    "UsageRow",
     "verify_callback",
 ]

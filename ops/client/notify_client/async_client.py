@@ -199,6 +199,7 @@ class AsyncClient(_Threaded[Client]):
     notifications = _iterated(Client.notifications)
     search = _iterated(Client.search)
     changes = _awaited(Client.changes)
+    usage = _awaited(Client.usage)
     suppress = _awaited(Client.suppress)
     suppression = _awaited(Client.suppression)
     suppressions = _iterated(Client.suppressions)

@@ -30,6 +30,7 @@ from notify_client.sequences import AcceptedSequence, SequenceFields, SequenceSt
 from notify_client.tenants import Tenants
 from notify_client.topics import BroadcastFields, BroadcastStatus, MissedRun, Topics, as_list
 from notify_client.transport import Transport, all_items
+from notify_client.usage import Usage, UsageDimension
 
 
 class Client:
@@ -266,6 +267,7 @@ class Client:
         *,
         state: str | Sequence[str] = (),
         result: str | None = None,
+        clicked: bool | None = None,
         channel: str | None = None,
         template: str | None = None,
         tenant: str | int | UUID | None = None,
@@ -278,6 +280,7 @@ class Client:
         query = {
             "state": state,
             "result": result,
+            "clicked": None if clicked is None else str(clicked).lower(),
             "channel": channel,
             "template": template,
             "tenant": tenant,
@@ -303,6 +306,16 @@ class Client:
         """Returns the next changed notifications, and the ``after`` for the following call."""
         page = self._call("GET", "/notifications", query={"changed_after": after, "limit": 250})
         return [Status.from_json(each) for each in page["notifications"]], page["next"]
+
+    def usage(
+        self, month: str = "this", *, per: UsageDimension | Iterable[UsageDimension] = "application"
+    ) -> Usage:
+        """Counts what all applications have sent in a month: "this", "last" or such as "2027-01".
+
+        It has a row for each channel and value of ``per``. The key needs the scope ``usage``.
+        """
+        query = {"month": month, "per": as_list(per)}
+        return Usage.from_json(self._call("GET", "/usage", query=query))
 
     def suppress(
         self,

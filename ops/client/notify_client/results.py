@@ -122,6 +122,8 @@ class Status(FamilyStatus, _Outcome):
     provider_id: str | None = None
     created_at: datetime | None = None
     sent_at: datetime | None = None
+    clicked_at: datetime | None = None
+    """When a link in the email was first clicked, if its provider has ``report_clicks``."""
     changed_at: datetime | None = None
     run: str | None = None
     """The id of the run that has produced this message."""
@@ -150,6 +152,7 @@ class CallbackEvent(_Outcome):
     an application that asks for it. Its ``reason`` is "unsubscribe", "complaint" or "stop".
     The ``state`` "endpoint_disabled" is about the ``endpoint`` of a ``tenant``, and also has 0.
     So does "account_failing", which is about a ``tenant``'s account at the ``provider``.
+    So does "clicked", which reports the first click on a link in the email ``id``.
     So do "reached" and "missed", which are a run's ``result``: keep the event with the highest
     ``result_sequence``.
     """

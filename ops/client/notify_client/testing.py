@@ -36,6 +36,7 @@ from notify_client.fake_suppressions import FakeSuppressions
 from notify_client.fake_tenants import FakeTenants
 from notify_client.fake_texts import FakeTexts
 from notify_client.fake_topics import FakeTopics
+from notify_client.fake_usage import usage_of
 from notify_client.people import PERSON_CHANNELS, Person, PersonFields, person_id
 from notify_client.per_process import PerProcess
 from notify_client.preferences import Category
@@ -98,6 +99,20 @@ class _Fake:
         """Ends a run as ``routed``, with a result such as ``reached`` or ``missed``."""
         run = self._server.find(id)["id"]
         self._server.change(run, state="routed", result=result, result_cause=cause)
+
+    def set_clicked(self, id: str) -> None:
+        """Sets a notification's ``clicked_at``, unless it has one."""
+        status = self._server.find(id)
+        if not status.get("clicked_at"):
+            self._server.change(status["id"], clicked_at=datetime.now(UTC).isoformat())
+
+    def click_callback(self, id: str, secret: str) -> tuple[bytes, dict[str, str]]:
+        """Calls ``set_clicked``, and returns that event as ``callback`` does."""
+        self.set_clicked(id)
+        status = self._server.find(id)
+        data = {name: status.get(name) for name in ("id", "channel", "labels")}
+        data |= {"state": "clicked", "sequence": 0, "at": status["clicked_at"]}
+        return _signed("notification", data, secret)
 
     def callback(
         self, id: str, secret: str, *, result: bool = False
@@ -337,6 +352,8 @@ class _FakeServer(Transport):
                 result = {"preferences_url": url, "inbox_url": f"{url}/inbox"}
             case _, ["templates", *_]:
                 raise from_problem(_problem(404, "not-found", "The fake has no templates"))
+            case "GET", ["usage"]:
+                result = usage_of(self._statuses.values(), query or {})
             case "GET", ["categories"]:
                 result = {"categories": [*map(asdict, self._categories)]}
             case "GET", ["people", id, "preferences"]:
@@ -592,6 +609,7 @@ def _matches(status: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:
             for key in ("channel", "recipient", "template", "result")
         )
         and (wanted.get("tenant") is None or str(wanted["tenant"]) == status["tenant"])
+        and wanted.get("clicked") in (None, "true" if status.get("clicked_at") else "false")
         and labels >= set(wanted.get("label", ()))
         and (not since or _time(since) <= created)
         and (not until or created < _time(until))

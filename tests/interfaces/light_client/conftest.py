@@ -14,7 +14,7 @@ from tests.support.workflows.sequences_site import write_sequence
 
 KEYS = {
     "shop": {
-        "scopes": [*SCOPES, "suppress", "suppressions", "schedules"],
+        "scopes": [*SCOPES, "suppress", "suppressions", "schedules", "usage"],
         "senders": ["shop@example.com"],
     },
     "billing": {"callback": "billing"},

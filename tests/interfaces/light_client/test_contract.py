@@ -1,5 +1,6 @@
 """The contract of ``FakeClient``: each test runs against it, and against the real API."""
 
+import json
 import re
 from datetime import UTC, datetime, timedelta
 from itertools import product
@@ -15,13 +16,14 @@ from notify_client import (
     NotAllowed,
     NotFound,
     TooLate,
+    UsageRow,
     verify_callback,
 )
 from notify_client.testing import FakeClient
 
 from notify.core.labels import LabelRule, labels_with
 from tests.support.waiting import eventually
-from tests.support.web.api_client import LATER
+from tests.support.web.api_client import LATER, Application
 from tests.support.workflows.light_calls import fill_inbox, listed
 from tests.support.workflows.people_site import Someone
 
@@ -342,6 +344,55 @@ def test_a_repeat_is_a_duplicate_and_other_content_is_refused(client):
     with pytest.raises(IdReused) as raised:
         client.send("sms", NUMBER, body="Other", id="order-1")
     assert (raised.value.id, raised.value.retryable) == ("order-1", False)
+
+
+def test_usage_counts_a_tenants_sent_messages(client, tenant):
+    client.tenants.put(tenant)
+    for id in [client.send("sms", NUMBER, body="Hi", tenant=tenant).id for _ in range(2)]:
+        if isinstance(client, FakeClient):
+            client.set_state(id, "sent")
+
+    def counted():
+        rows = client.usage(per=["tenant", "day"]).rows
+        return [each for each in rows if each.tenant == tenant and each.messages == 2]
+
+    now = datetime.now(UTC)
+    own = {"day": now.date(), "tenant": tenant, "channel": "sms", "messages": 2, "segments": 2}
+    assert eventually(counted, "the usage", 60) == [UsageRow(**own)]
+    assert "shop" in {each.application for each in client.usage(f"{now:%Y-%m}").rows}
+    assert (client.usage().month, client.usage("last").rows) == (f"{now:%Y-%m}", [])
+    assert len([*client.notifications(tenant=tenant, clicked=False)]) == 2
+    assert [*client.notifications(tenant=tenant, clicked=True)] == []
+    for name, value in [("per", "colour"), *(("month", e) for e in ("May", "2020-01", "2999-01"))]:
+        with pytest.raises(InvalidRequest) as raised:
+            client.usage(**{name: value})
+        assert [*raised.value.fields] == [name]
+
+
+def test_usage_over_http_is_what_the_command_prints(site):
+    url, key = site.api_url, (site.directory / "shop").read_text()
+
+    def are_equal():
+        printed = json.loads(site.cli("usage", "--per", "tenant", "--json").stdout)
+        return printed["rows"] and Application(url, key).call("GET", path).json() == printed
+
+    path = f"usage?month={datetime.now(UTC):%Y-%m}&per=tenant"
+    Application(url, key).send()
+    eventually(are_equal, "the same usage", 60)
+
+
+def test_the_fake_reports_a_click_as_notify_does():
+    client, secret = FakeClient("shop"), "c2VjcmV0"
+    id = client.send("email", EMAIL, subject="Hi", body="Hi", labels={"team": "a"}).id
+    event = verify_callback(*client.click_callback(id, secret), secret)
+    assert (event.id, event.state, event.sequence, event.labels) == (
+        id,
+        "clicked",
+        0,
+        {"team": "a"},
+    )
+    (status,) = client.notifications(clicked=True)
+    assert (status.state, status.clicked_at) == ("queued", event.at)
 
 
 def test_scheduled_notifications_are_listed_soonest_first(client):

@@ -39,6 +39,7 @@ ROUTES = {
     "send read people tenants": ["GET categories"],
     "reveal": ["GET notifications/x?reveal=true", "GET people/x?reveal=true"],
     "content": ["GET notifications/x/content"],
+    "usage": ["GET usage"],
     "suppress": ["POST suppressions"],
     "suppressions": ["GET suppressions", "POST suppressions/search", "DELETE suppressions/x"],
     "people": [

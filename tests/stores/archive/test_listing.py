@@ -90,6 +90,7 @@ def test_lists_and_sums_read_only_ranges_of_indexes(records):
         {"application": "shop", "state": State.FAILED, "cursor": f"{2**59}_5"},
         {"application": "crm", "template": "receipt", "provider": "acme"},
         {"labels": {"team": "0"}, "template": "invoice"},
+        {"application": "shop", "clicked": True},
     ):
         records.find(RecordFilter(**wanted, hide_internal=True, bounded=True))
     week = quarters(NOW - 7 * DAY, NOW)
@@ -112,6 +113,21 @@ def test_lists_and_sums_read_only_ranges_of_indexes(records):
             assert not re.search(whole, plan), (statement, plan)
             if records.dialect == "sqlite" and "OFFSET" in statement and "UNION" not in statement:
                 assert "TEMP B-TREE" not in plan, (statement, plan)
+
+
+def test_a_list_of_clicks_reads_no_other_records(records):
+    records.add(sent(f"n-{number}") for number in range(1000))
+    queries = []
+    with records.reading() as connection:
+        event.listen(connection.engine, "before_cursor_execute", lambda *e: queries.append(e[2:4]))
+    records.find(RecordFilter(clicked=True, channel="sms"))
+    statement, parameters = [each for each in queries if "clicked_at IS NOT" in each[0]][-1]
+    with records.writing() as connection:
+        explain = "EXPLAIN QUERY PLAN" if records.dialect == "sqlite" else "EXPLAIN"
+        if records.dialect == "postgresql":
+            connection.exec_driver_sql("ANALYZE notifications")
+        plan = connection.exec_driver_sql(f"{explain} {statement}", parameters).all()
+    assert "notifications_clicked" in str(plan)
 
 
 def test_sums_by_application_count_each_state_once(records):

@@ -33,6 +33,7 @@ from notify.ledger import Ledger
 from notify.ledger.admissions import Admissions, IdUse
 from notify.ledger.digests import DigestStore
 from notify.ledger.fan_outs import FanOuts
+from notify.ledger.places import Place, Stage
 from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.stream import RecordStream
 from notify.limits import CapWindow, Limits, ProviderAccount, Sample
@@ -170,6 +171,7 @@ def fill_every_family(stores, driver):
     stores.runs.fix(
         OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
     )
+    stores.ledger.places.take("0a", OWNER, Place(0, Stage.WAITING), now=1, per=60, runs=1, keep=600)
     item = Notification(id=OWNER, channel="person", recipient=OWNER, template="comments")
     for id in (OWNER, "second", "third"):
         stores.digests.join(

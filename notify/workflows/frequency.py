@@ -1,0 +1,140 @@
+"""A workflow's ``at_most``: the first runs take its places, and the others are skipped.
+
+A run takes a place before its first message, and has it until ``per`` after its first step. So a
+run that waits for the end of quiet hours keeps out all others. A run can end in many ways without
+an evaluation, so whoever finds a waiting rival asks the ledger whether that still waits.
+"""
+
+import hashlib
+import json
+from collections.abc import Collection, Mapping
+from datetime import datetime
+from typing import Any
+
+from notify.core.family import message_ids
+from notify.core.history import Cause, HistoryEvent
+from notify.core.kinds import Kind
+from notify.core.outcomes import Reason, Skipped, Waiting
+from notify.core.record import State
+from notify.core.runs import HistoryKind, joined_a_digest
+from notify.ledger import Ledger, LedgerEntry
+from notify.ledger.cancellations import AcceptedAs, selectors
+from notify.ledger.places import Place, Stage
+from notify.templates.workflow import AtMost
+from notify.workflows.evaluation import Evaluation
+
+
+class Frequency:
+    """Applies ``at_most`` on behalf of the router. Thread-safe. Raises ``LedgerUnavailable``."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+
+    def admit(self, evaluation: Evaluation, retention: float) -> Skipped | Waiting | None:
+        """Returns None if the run may go on. One that has begun, or is replayed, always may."""
+        if (rule := _rule(evaluation)) is None:
+            return None
+        state, now = evaluation.state, evaluation.now
+        has_begun = state.always or state.steps or message_ids(evaluation.history)
+        if has_begun or evaluation.envelope.generation > 1:
+            return None
+        rivals = self._take(evaluation, rule, retention, runs=rule.runs)
+        waiting = [id for id, place in rivals.items() if place.stage is not Stage.DONE]
+        records = self._ledger.records(waiting) if waiting else {}
+        if ended := [id for id in waiting if self._has_ended(records.get(id), evaluation)]:
+            rivals = self._take(evaluation, rule, retention, runs=rule.runs, ended=ended)
+        if not rivals:
+            return None
+        for id, place in rivals.items():
+            record = records.get(id)
+            is_evaluated = record is None or record.state == State.SENDING
+            if place.stage is not Stage.DONE and is_evaluated:
+                return Waiting(now)  # In a moment, that run may turn out to send nothing.
+        return _skip(evaluation, rule, rivals)
+
+    def settle(self, evaluation: Evaluation, retention: float, *, has_ended: bool) -> None:
+        """Notes how far an admitted run has come. If it has sent nothing, its end frees a place."""
+        if rule := _rule(evaluation):
+            self._take(evaluation, rule, retention, runs=None, has_ended=has_ended)
+
+    def _take(
+        self,
+        evaluation: Evaluation,
+        rule: AtMost,
+        retention: float,
+        *,
+        runs: int | None,
+        ended: Collection[str] = (),
+        has_ended: bool = False,
+    ) -> dict[str, Place]:
+        return self._ledger.places.take(
+            _group(evaluation, rule),
+            evaluation.run.id,
+            _place(evaluation, has_ended),
+            now=evaluation.now.timestamp(),
+            per=rule.per,
+            runs=runs,
+            keep=retention,
+            ended=ended,
+        )
+
+    def _has_ended(self, rival: LedgerEntry | None, evaluation: Evaluation) -> bool:
+        """Whether a rival has ended, or a cancellation will end it at its next evaluation."""
+        if rival is None or rival.state not in (State.SENDING, State.WAITING):
+            return True
+        labels = rival.details.get("labels") or {}
+        own = selectors(rival.id, evaluation.run.template, labels, evaluation.person.key)
+        queued = datetime.fromisoformat(rival.first_queued)
+        accepted = AcceptedAs.queued(rival.id, labels, queued, rival.generation)
+        return any(e.covers_accepted(accepted) for e in self._ledger.cancellations(*own).values())
+
+
+def _rule(evaluation: Evaluation) -> AtMost | None:
+    """Returns the workflow's rule, unless the run comes from a version that it does not suit."""
+    rule = evaluation.workflow.at_most
+    if rule is None or evaluation.workflow.digest or evaluation.run.kind is Kind.DIGEST:
+        return None
+    if evaluation.state.digest or joined_a_digest(evaluation.history):
+        return None
+    lacks_key = rule.by and _by_value(evaluation, rule) is None
+    return None if lacks_key and evaluation.template.variables[rule.by or ""].required else rule
+
+
+def _by_value(evaluation: Evaluation, rule: AtMost) -> Any:
+    if rule.by is None:
+        return None
+    value = evaluation.variables.get(rule.by)
+    return evaluation.template.variables[rule.by].default if value is None else value
+
+
+def _group(evaluation: Evaluation, rule: AtMost) -> str:
+    """The hash that competing runs share. After an erasure or a deletion, counting starts again."""
+    person, tenant, by = evaluation.person, evaluation.tenant, _by_value(evaluation, rule)
+    same = (
+        [person.key, person.erased_at],
+        evaluation.run.template,
+        tenant and [tenant.id, tenant.deleted_at],
+        None if by is None else [rule.by, str(by)],
+    )
+    return hashlib.sha256(json.dumps(same, default=str).encode()).hexdigest()[:32]
+
+
+def _place(evaluation: Evaluation, has_ended: bool) -> Place:
+    state = evaluation.state
+    if first := next((each for each in state.steps if each.messages), None):
+        return Place(first.started_at, Stage.DONE)
+    waiting = Stage.URGENT if evaluation.run.is_urgent else Stage.WAITING
+    at = state.always.started_at if state.always else 0
+    return Place(at, Stage.DONE if has_ended else waiting)
+
+
+def _skip(evaluation: Evaluation, rule: AtMost, rivals: Mapping[str, Place]) -> Skipped:
+    """Names the latest rival in the timeline, unless it belongs to another application."""
+    id = max(rivals, key=lambda each: (rivals[each].stage is not Stage.DONE, rivals[each].at))
+    application, colon, _ = evaluation.run.id.partition(":")
+    is_shown = not colon or id.startswith(f"{application}:")
+    name = f"the run {id}" if is_shown else "a run from elsewhere"
+    detail = f"{name} {'came first' if rivals[id].stage is Stage.DONE else 'waits to be sent'}"
+    code = id if is_shown else ""
+    evaluation.note(HistoryEvent(HistoryKind.NOTE, detail, code, Cause.TOO_FREQUENT))
+    return Skipped(Reason.TOO_FREQUENT, f"the workflow sends at most {rule}")

@@ -32,6 +32,7 @@ from notify.web.api import (
     tenants,
     topics,
     tracking,
+    usage,
 )
 from notify.web.api.grouping import GroupCommit
 from notify.web.api.health import health_router
@@ -92,6 +93,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(schedules.router)
     app.include_router(sequence_starts.router)
     app.include_router(sequences.router)
+    app.include_router(usage.router)
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())

@@ -41,6 +41,7 @@ from notify_client.sequences import (
 )
 from notify_client.tenants import Account, Tenant, TenantTexts
 from notify_client.topics import BroadcastStatus, MissedRun
+from notify_client.usage import Usage, UsageRow
 
 __all__ = [
     "Accepted",
@@ -90,5 +91,7 @@ __all__ = [
     "TenantTexts",
     "TooLate",
     "Unavailable",
+    "Usage",
+    "UsageRow",
     "verify_callback",
 ]

@@ -237,7 +237,8 @@ def test_texts_wait_on_their_own_queue_where_an_erasure_overtakes_them(site, num
         assert twilio(site, number, "YES", secret="forged").status_code == 403
         gateway(site, number, "YES", "silent").raise_for_status()
         gateway(site, number, "before").raise_for_status()
-        assert (ready(REPLIES), ready(RECEIPTS)) == (1, receipts)
+        # The YES has no callback, but may answer a sequence.
+        assert (ready(REPLIES), ready(RECEIPTS)) == (1, receipts + 1)
         findings = [*rabbitmq.check(rabbitmq.gather(site.settings))]
         assert f"{REPLIES}: the archiver does not consume it" in str(findings)
         erase(site, number)

@@ -59,6 +59,14 @@ def note_action(
         connection.execute(insert(ACTIONS).values(at=micros(at or datetime.now(UTC)), **values))
 
 
+def was_done_since(archive: Database, action: str, subject: str, since: datetime) -> bool:
+    """Whether the log has such an entry. Raises ``StoreUnavailable``."""
+    columns = ACTIONS.c
+    wanted = columns.subject == subject, columns.action == action, columns.at >= micros(since)
+    with archive.reading() as connection:
+        return bool(connection.scalar(select(exists().where(*wanted))))
+
+
 def list_actions(
     archive: Database,
     *,

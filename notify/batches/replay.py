@@ -512,7 +512,9 @@ class Replays:
         answers = self.batches.take_letters(wanted, again) if wanted else {}
         taken = {}
         for number, answer in answers.items():
-            if not answer.other:
+            if answer.is_dismissed:
+                window.leave_out(number, LeftOutReason.DISMISSED)
+            elif not answer.other:
                 taken[number] = answer
             elif answer.other == window.replay:
                 window.leave_out(number, LeftOutReason.SAME_ID)

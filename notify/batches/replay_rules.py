@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import Any, Final, Self
 
 from notify.archive import ArchivedLetter, DeadLetterFilter
+from notify.archive.dismissing import DISMISSED_NOTE
 from notify.archive.letters import DELIVERED, OPEN, REPLAYED
 from notify.batches.batch import Batch
 from notify.batches.old_letters import age_obstacle, may_repeat_steps
@@ -110,6 +111,7 @@ class LeftOutReason(StrEnum):
     READDRESSED = "other recipient", "its schedule now has another recipient, topic or tenant"
     PURGED = "purged", "it is no longer in the archive"
     CANCELLED = "cancelled", "the replay was cancelled before its turn"
+    DISMISSED = "dismissed", DISMISSED_NOTE
 
 
 STORED_EXPLANATIONS: Final = {

@@ -28,7 +28,8 @@ from sqlalchemy import (
 from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.archive.columns import clean
 from notify.archive.database import Database
-from notify.archive.letters import REPLAYED, from_row
+from notify.archive.dismissing import lock_replays
+from notify.archive.letters import DISMISSED, REPLAYED, from_row
 from notify.archive.schema import BATCH_ROWS, BATCHES, DEAD_LETTERS, REPLAY_LETTERS
 from notify.archive.search import Search
 from notify.batches.batch import PAUSED, PUBLISHED, RUNNING, Batch
@@ -38,7 +39,6 @@ from notify.errors import NotFound
 
 SENT: Final = "sent"
 FAILED: Final = "failed"
-_LOCK: Final = 0x6E6F7471  # any number that is only ours
 _PAGE: Final = 500
 _PURGED_AT_ONCE: Final = 1000
 _RUNNABLE: Final = (RUNNING, PAUSED, PUBLISHED)
@@ -93,6 +93,8 @@ class TakeResult:
     generation: int = 0
     before: bool = False
     other: str = ""
+    is_dismissed: bool = False
+    """Whether it was dismissed after the replay had read it, so that nobody has it."""
 
 
 class BatchStore(Database):
@@ -101,7 +103,7 @@ class BatchStore(Database):
     def add(self, batch: Batch) -> Batch:
         """Stores a new batch, or returns the existing one of this name."""
         with self.writing() as connection:
-            self._lock(connection)
+            lock_replays(connection)
             found = _find(connection, batch.name)
             if found is None:
                 connection.execute(insert(BATCHES).values(_to_row(batch)))
@@ -385,11 +387,15 @@ class BatchStore(Database):
         Returns the answers by number.
         """
         with self.writing() as connection:
-            self._lock(connection)
+            lock_replays(connection)
             by_id = _generations(connection, {letter.id or "" for letter in letters})
             answers: dict[int, TakeResult] = {}
             new = []
+            dismissed = _dismissed(connection, letters)
             for letter in letters:
+                if (letter.batch, letter.number) in dismissed:
+                    answers[letter.number] = TakeResult(is_dismissed=True)
+                    continue
                 taken = by_id.setdefault(letter.id or "", [])
                 answer = answers[letter.number] = _decide_take(
                     letter, letter.number in again, taken
@@ -420,6 +426,7 @@ class BatchStore(Database):
         values: dict[str, Any] = {name: bindparam(name) for name in (*names, "at")}
         seqs = [letter.dead_seq for letter in letters if letter.result == SENT]
         with self.writing() as connection:
+            lock_replays(connection)  # A dismissal changes these rows in another order.
             connection.execute(change.values(values), notes)
             if seqs:
                 sent = update(DEAD_LETTERS).where(DEAD_LETTERS.c.seq.in_(seqs))
@@ -461,11 +468,6 @@ class BatchStore(Database):
         with self.reading() as connection:
             return [_to_letter(row._asdict()) for row in connection.execute(query)]
 
-    def _lock(self, connection: Connection) -> None:
-        """Excludes other lockers until the transaction ends; SQLite has one writer anyway."""
-        if self.dialect == "postgresql":
-            connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
-
 
 def _decide_take(wanted: ReplayLetter, again: bool, taken: Sequence[ReplayLetter]) -> TakeResult:
     """Decides whether a letter may be taken, given the letters already ``taken`` for its id."""
@@ -482,6 +484,13 @@ def _decide_take(wanted: ReplayLetter, again: bool, taken: Sequence[ReplayLetter
     return TakeResult(
         generation=max([generation, *(1 + (letter.generation or 0) for letter in later)])
     )
+
+
+def _dismissed(connection: Connection, letters: Sequence[ReplayLetter]) -> set[tuple[str, int]]:
+    columns = REPLAY_LETTERS.c
+    wanted = columns.dead_seq.in_([each.dead_seq for each in letters]), columns.result == DISMISSED
+    found = connection.execute(select(columns.batch, columns.number).where(*wanted))
+    return {(row.batch, row.number) for row in found}
 
 
 def _generations(connection: Connection, ids: Collection[str]) -> dict[str, list[ReplayLetter]]:

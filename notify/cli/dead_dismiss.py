@@ -39,8 +39,9 @@ def dismiss(
     """Close open dead letters without sending them.
 
     Select them by id or number, with the filters of "dead list", or with --all. Dismissed letters
-    no longer count as needing attention, and replays by filter skip them. They can still be
-    replayed by id or with --state dismissed, until they are purged.
+    no longer count as needing attention, and replays by filter skip them, as does a replay that
+    has already started. They can still be replayed by id or with --state dismissed, until they are
+    purged.
     """
     check_selection(keys, filters, everything)
     stores = context.stores
@@ -56,3 +57,8 @@ def dismiss(
         return
     print_table(["reason", "letters"], list(counts.items()))
     echo(f"{number} dismissed" if yes else f"{number} would be dismissed; repeat with --yes")
+    waiting, taken = dismissing.count_in_replays(stores.database, wanted)
+    if waiting:
+        echo(f"{waiting} of them wait in a replay, which would skip them")
+    if taken:
+        echo(f"{taken} more are still sent, because a replay has put them on their way")

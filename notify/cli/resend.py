@@ -15,12 +15,15 @@ from notify.schedules.store import Schedules
 @click.command()
 @click.argument("id")
 @click.option("--again", is_flag=True, help="Send it although it has been resent before.")
+@click.option("--new-recipient", default="", metavar="ADDRESS", help="Send it to this address.")
 @yes_option
 @json_option
 @by_option
 @pass_context
-def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> None:
-    """Send a message that was sent once more, to the same address.
+def resend(
+    context: Context, id: str, again: bool, new_recipient: str, yes: bool, as_json: bool
+) -> None:
+    """Send a message that was sent once more.
 
     Its channel must keep content. The copy is a new notification. It is refused after an opt-out, a
     suppression or a cancellation, and if it went to a stored address that its person no longer has.
@@ -35,7 +38,7 @@ def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> 
         raise NotFound("no notification has this id")
     if len(stories) > 1:
         raise UsageError(f"several applications use this id: {', '.join(e.id for e in stories)}")
-    plan = plan_resend(sent_content(story := stories[0], stores), stores)
+    plan = plan_resend(sent_content(story := stories[0], stores), stores, recipient=new_recipient)
     if (new := plan.notification) is None:
         raise UsageError(f"{story.id} cannot be sent again: {plan.refusal}")
     if plan.earlier and not again:

@@ -13,16 +13,18 @@ from notify.core.conditions import Conditions
 from notify.core.kinds import Kind
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.outcomes import PermanentFailure
+from notify.core.outcomes import PermanentFailure, Reason
 from notify.delivery.allowlist import may_reach
 from notify.delivery.preferences import QuietWait
 from notify.delivery.reads import message_reads
 from notify.delivery.verdict import ClaimFacts, NewSender, judge
+from notify.errors import ConfigError, InvalidNotification
 from notify.recipients import hash_recipient
 from notify.stores import Stores
+from notify.workflows.router import Router
 
 QUIET_HOURS: Final = "it will wait until the person's quiet hours end"
-NOT_STORED: Final = "its address was given with the request, and is not one that the person has now"
+NOT_STORED: Final = "its address is not one that the person has now"
 
 
 class Forecast(NamedTuple):
@@ -77,6 +79,18 @@ def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[For
         )
         found[index] = _forecast(facts)
     return found
+
+
+def run_forecast(run: Notification, stores: Stores) -> Forecast:
+    """Asks the router whether a run would find a usable address. Raises ``LedgerUnavailable``.
+
+    That takes several round trips, so it is for single runs.
+    """
+    try:
+        failure = Router(stores.settings, stores, for_preview=True).foresee_failure(run)
+    except (ConfigError, InvalidNotification) as error:
+        return Forecast(Reason.INVALID, str(error).partition("\n")[0])
+    return Forecast(str(failure.reason), failure.detail) if failure else Forecast()
 
 
 def _forecast(facts: ClaimFacts) -> Forecast:

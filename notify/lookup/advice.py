@@ -54,7 +54,9 @@ _FIXABLE: Final = (UNKNOWN_CATEGORY, UNRENDERABLE)
 _SEND_ANEW: Final = (
     "nothing. If that was a mistake, the application can send it again with a new id"
 )
-_KEPT_CONTENT: Final = "While its content is kept, it can be sent again"
+_KEPT_CONTENT: Final = (
+    "While its content is kept, it can be sent again, also to a corrected address"
+)
 _ID_TAKEN: Final = (
     "an unrelated notification has the id that Notify derives for it, so the application must send"
     " it again with a new id"
@@ -280,7 +282,10 @@ def _advise_undelivered(story: Story, again: str) -> Advice:
         text = f"ask an operator to check the provider ({story.provider_trouble})"
         return Advice(f"{text}. {again}", "notify providers", "provider-down")
     command = _resend_command(story) if story.may_have_content else ""
-    return Advice(f"{undelivered_remedy(story.reason)}. {again}", command, _recorded_runbook(story))
+    text = undelivered_remedy(story.reason)
+    if story.kind is Kind.MESSAGE:
+        text += ", and correct their stored address if it is wrong"
+    return Advice(f"{text}. {again}", command, _recorded_runbook(story))
 
 
 def _recorded_runbook(story: Story) -> str:
@@ -459,6 +464,8 @@ def advise_letter(
         _, text, runbook = explain_for(letter.kind, Reason.UNKNOWN_OUTCOME)
     elif state is State.UNDELIVERED:
         text, is_needed = "a receipt says that it did not arrive, so it is safe to replay it", True
+    elif unsuppressed and letter.kind in WORKFLOW_KINDS:
+        text = "the person now has an address that is not suppressed, so it can be replayed"
     elif unsuppressed:
         text = "the suppression has been removed since, so it can be replayed"
     if repeats_steps and replay:
@@ -478,6 +485,11 @@ def _remedy(
         text = (
             "the last attempt says what is invalid. Fix that in the workflow's template or in the"
             " person's address, then have the application send the run again with a new id"
+        )
+    elif letter.reason == Reason.SUPPRESSED and letter.kind in WORKFLOW_KINDS:
+        text = (
+            "correct the person's address, or remove its suppression if that no longer applies."
+            " Then replay it"
         )
     elif letter.reason == Reason.CONFLICT and parent_id(letter.id or "", letter.labels):
         text = _ID_TAKEN

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from notify.archive import ArchivedLetter
 from notify.archive.ids import latest_states
+from notify.archive.letters import OPEN
 from notify.batches.batch import Batch
 from notify.batches.cancelled_letters import letter_cancellations
 from notify.batches.old_letters import age_obstacle, may_repeat_steps
@@ -28,7 +29,7 @@ from notify.core.endpoints import is_probe
 from notify.core.exact_json import parse_json, readable_json
 from notify.core.family import parent_id
 from notify.core.history import Cause, failure_cause
-from notify.core.kinds import Kind
+from notify.core.kinds import WORKFLOW_KINDS, Kind
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.placeholders import read_address
@@ -37,6 +38,7 @@ from notify.core.push import PUSH_FIELDS
 from notify.core.runs import EVENT, without_quiet_waits
 from notify.core.status import StatusEvidence, derive_state, is_interruption, may_have_arrived
 from notify.core.times import utc
+from notify.delivery.forecast import run_forecast
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.ledger import LedgerEntry
@@ -153,6 +155,8 @@ def examine_letter(
         if letter.reason in _SUPPRESSIONS and letter.channel and letter.recipient:
             (found,) = stores.suppressions.in_force([(letter.channel, letter.recipient)])
             unsuppressed = found is None or _is_spared(content, found, stores)
+            if unsuppressed and letter.kind in WORKFLOW_KINDS:
+                unsuppressed = row.state == OPEN and _has_usable_address(content, stores)
         if letter.kind is Kind.DELIVERY and (named := read_address(letter.recipient or "")):
             endpoint = stores.endpoints.get(*named)
             if endpoint is None or endpoint.created_at > letter.dead_at:
@@ -188,6 +192,7 @@ def examine_letter(
         "became": became,
         "cancelled": cancelled,
         "obstacle": obstacle,
+        "suppressed": letter.reason in _SUPPRESSIONS and not unsuppressed,
         "advice": advice.facts(),
         "runbook": explained.runbook,
         "trace": letter.trace,
@@ -328,6 +333,13 @@ def _is_spared(content: Mapping[str, Any], suppression: Suppression, stores: Sto
     """Whether the causes that remain let this notification pass."""
     with suppress(InvalidNotification):
         return not stores.suppressions.stops(suppression, Notification.from_dict(content))
+    return False
+
+
+def _has_usable_address(run: Mapping[str, Any], stores: Stores) -> bool:
+    """A run is stopped by the suppressions of its person's addresses, which its letter lacks."""
+    with suppress(InvalidNotification):
+        return not run_forecast(Notification.from_dict(run), stores).reason
     return False
 
 

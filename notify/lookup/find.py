@@ -27,7 +27,7 @@ from notify.lookup.agenda import Agenda, AgendaItem, read_agenda
 from notify.lookup.cancelled_rows import CurrentRecords
 from notify.lookup.directory_matches import DirectoryMatches, match_directory
 from notify.lookup.identities import Identities, identities_of
-from notify.lookup.readings import LABEL, check_understood, readings
+from notify.lookup.readings import LABEL, check_understood, may_be_national_number, readings
 from notify.lookup.replies import ReplyList, replies_from
 from notify.lookup.sequence_timeline import (
     SequenceTimeline,
@@ -86,6 +86,8 @@ class Found:
     """The sequences that have the text as their id."""
     without_redis: bool = False
     """Whether Redis was down, so that only recorded notifications could be found."""
+    lacks_country_code: bool = False
+    """Whether nothing was found for what may be a national number, which was not searched for."""
 
     @property
     def is_empty(self) -> bool:
@@ -173,7 +175,9 @@ def search(
     is_searched = cursor is None and not empty[0].without_redis
     if not _is_number(pasted_recipient(text), settings):
         check_understood(text, settings.texts.default_region, may_be_name=not is_searched)
-    return next((each for each in empty if each.text == pasted_recipient(text)), empty[0])
+    found = next((each for each in empty if each.text == pasted_recipient(text)), empty[0])
+    is_national = may_be_national_number(pasted_recipient(text))
+    return replace(found, lacks_country_code=is_national and not settings.texts.default_region)
 
 
 def sequences_in(found: Found, stores: Stores, schedules: Schedules) -> list[SequenceTimeline]:

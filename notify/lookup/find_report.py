@@ -57,6 +57,8 @@ class FindReport:
         for listed in (found.agenda, found.replies):
             if listed:
                 yield from listed.gaps
+        if found.lacks_country_code:
+            yield "If this is a phone number, give it with its country code, like +491701234567."
         if found.more_people:
             yield "More people have this address than are shown."
         if found.has_unseen:

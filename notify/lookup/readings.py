@@ -18,6 +18,7 @@ from notify.recipients.pasted import (
 LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
 # What an id, a provider's id, a topic and a schedule's name consist of.
 _WORD: Final = re.compile(r"[\w.:/+=~-]+")
+_NATIONAL: Final = re.compile(r"(?!00)\(?\d(?:[\s()./-]{0,3}\d){6,14}")
 _UNKNOWN: Final = (
     "is no phone number, address, id or label, and no tenant has this name. A person cannot be"
     " found by their name"
@@ -44,6 +45,11 @@ def readings(text: str) -> list[str]:
 
 def names_a_person(text: str) -> bool:
     return text.lower().startswith(f"{PERSON}:")
+
+
+def may_be_national_number(text: str) -> bool:
+    """Whether a text has the digits of a phone number, and nothing that marks a country code."""
+    return _NATIONAL.fullmatch(text) is not None
 
 
 def check_label_names(names: Iterable[str]) -> None:

@@ -1,12 +1,15 @@
 """The ids of a sent message's resends. They derive from its own, so no search is needed."""
 
 import hashlib
+from collections.abc import Iterable
+from itertools import chain
 from typing import Final
 
 from notify.archive.ids import latest_states
 from notify.core.message import check_id
 from notify.core.notification import MAX_ID
 from notify.core.record import NotificationRecord, State
+from notify.core.status import FAILED_STATES
 from notify.core.times import micros
 from notify.errors import InvalidNotification
 from notify.stores import Stores
@@ -29,6 +32,27 @@ def _prefixed(own: str, original: str) -> str:
     except InvalidNotification:  # one of Notify's own prefixes, as of an operator's schedule
         return own
     return id if colon and len(id) <= MAX_ID else own
+
+
+def sent_again(
+    records: Iterable[NotificationRecord], stores: Stores
+) -> dict[tuple[str, int], State]:
+    """Returns the state of each failed record's latest replay or resend, by id and generation.
+
+    That one may have another recipient, so that a search for this one does not find it.
+    Raises ``StoreUnavailable``.
+    """
+    failed = [each for each in records if each.state in FAILED_STATES]
+    resends = {each.id: resend_ids(each) for each in failed if each.state is State.UNDELIVERED}
+    ids = {*(each.id for each in failed), *chain.from_iterable(resends.values())}
+    found, states = latest_states(stores.database, ids) if ids else {}, {}
+    for record in failed:
+        later = [found[id] for id in resends.get(record.id, ()) if id in found]
+        if (own := found.get(record.id)) and own.generation > record.generation:
+            later = [own]
+        if later:
+            states[record.id, record.generation] = later[-1].state
+    return states
 
 
 def recorded_resends(record: NotificationRecord, stores: Stores) -> dict[str, State]:

@@ -1,16 +1,18 @@
 """Sends a sent message again from its kept content, as a new notification that names the original.
 
 Its id derives from the original and a number, so a repeated request sends it once. It is refused
-if a worker would stop it, and that worker judges the recipient again.
-Functions raise ``Unavailable``.
+if a worker would stop it, and that worker judges the recipient again. Unless it is secret, it can
+go to a corrected recipient. Functions raise ``Unavailable``.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from notify.archive.ids import latest_states
+from notify.batches.replay_rules import ReplayEdits
 from notify.client import SendingClient
 from notify.core import mime
+from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.clock import site_now
 from notify.core.conditions import without_fallback
 from notify.core.family import ancestor_ids, digest_in_family
@@ -18,6 +20,7 @@ from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.labels import RESEND_LABEL, InternalLabels, LabelRule, labels_with, without_labels
 from notify.core.notification import Notification
+from notify.core.outcomes import Reason
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
 from notify.core.times import utc
@@ -26,6 +29,7 @@ from notify.errors import ConfigError, InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.lookup.content import SentContent
 from notify.lookup.resends import MAX_RESENDS, resend_ids
+from notify.lookup.secrecy import is_secret
 from notify.operations.cancelling.digest_item import carries_cancelled_item
 from notify.recipients.addressees import for_recipient_only
 from notify.schedules.storage.recipient_index import recipient_key
@@ -34,6 +38,13 @@ from notify.stores import Stores
 from notify.stores.cancellations import not_cancelled
 
 _READDRESSED: Final = "its schedule now has another recipient"
+# Another recipient can overcome these, unlike a person's preference or an erasure.
+_OF_THE_ADDRESS: Final = (
+    Reason.SUPPRESSED,
+    Reason.ENDPOINT_DISABLED,
+    Reason.UNREACHABLE,
+    Reason.NOT_ON_ALLOWLIST,
+)
 # A mailbox drops an email whose Message-ID it knows. The worker writes both anew.
 _OF_FIRST_SEND: Final = ("message-id", "date")
 
@@ -48,10 +59,22 @@ class ResendPlan:
     notification: Notification | None = None
     refusal: str = ""
     warnings: tuple[str, ...] = ()
+    is_correctable: bool = False
+    """Whether it can go to another recipient, which may be possible despite a ``refusal``."""
 
 
-def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) -> ResendPlan:
-    """Prepares the resend with this ``number``; by default the first that has not been used."""
+def has_own_address(kind: Kind, channel: str) -> bool:
+    """Whether the recipient is an address, and not a person, a topic or an endpoint."""
+    return kind in (Kind.PLAIN, Kind.MESSAGE) and channel in (*ADDRESS_CHANNELS, "push")
+
+
+def plan_resend(
+    sent: SentContent, stores: Stores, number: int | None = None, recipient: str = ""
+) -> ResendPlan:
+    """Prepares the resend with this ``number``; by default the first that has not been used.
+
+    A ``recipient`` replaces the original's.
+    """
     record = sent.story.record
     if sent.content is None or record is None:
         return ResendPlan(refusal=sent.missing)
@@ -68,13 +91,23 @@ def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) ->
         original = Notification.from_dict(sent.content.notification)
         _check_wanted(original, record, stores)
         again = prepare(_as_resend(original, ids[number - 1]), stores.settings, site_now())
+        is_correctable = has_own_address(again.kind, again.channel) and not is_secret(
+            sent.content.notification, stores.settings
+        )
+        if recipient and not is_correctable:
+            raise UsageError("it can go only to its own recipient")
+        if recipient:
+            again = ReplayEdits(recipient=recipient).apply(again, stores.settings, site_now())
     except (ConfigError, InvalidNotification, UsageError) as error:
         return ResendPlan(earlier=earlier, number=number, refusal=str(error))
     (forecast,) = forecasts([again], stores)
+    is_correctable = is_correctable and forecast.reason in ("", *_OF_THE_ADDRESS)
+    plan = ResendPlan(earlier=earlier, number=number, is_correctable=is_correctable)
     if forecast.reason:
-        return ResendPlan(earlier=earlier, number=number, refusal=forecast.remarks[0])
-    warnings = forecast.remarks + ((_READDRESSED,) if _is_readdressed(record, stores) else ())
-    return ResendPlan(earlier=earlier, number=number, notification=again, warnings=warnings)
+        return replace(plan, refusal=forecast.remarks[0])
+    is_outdated = not recipient and _is_readdressed(record, stores)
+    warnings = forecast.remarks + ((_READDRESSED,) if is_outdated else ())
+    return replace(plan, notification=again, warnings=warnings)
 
 
 def send_again(plan: ResendPlan, stores: Stores) -> str:

@@ -1,8 +1,20 @@
-"""The console's sessions and counts of tries to log in, which expire, and its secret for paths."""
+"""The console's sessions, tries to log in and results of forms, and its secret for paths."""
 
+import json
 import secrets
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass
 
 from notify.redis_client.connection import SharedRedis, translated
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FormResult:
+    """When a form made its change, in microseconds, and the page and message that followed."""
+
+    at: int
+    location: str
+    message: str
 
 
 class Sessions:
@@ -13,6 +25,8 @@ class Sessions:
         self._sessions = f"{prefix}:console:session:"
         self._guesses = f"{prefix}:console:guesses:"
         self._path_secret = f"{prefix}:console:path-secret"
+        self._results = f"{prefix}:console:result:"
+        self._turns = f"{prefix}:console:turn:"
 
     def begin(self, session: str, seconds: int) -> None:
         with translated(self._client):
@@ -44,3 +58,23 @@ class Sessions:
     def forget_guesses(self, user: str) -> None:
         with translated(self._client):
             self._client.delete(self._guesses + user)
+
+    def begin_form(self, change: str, seconds: int) -> bool:
+        """Takes the turn to make a change, unless another request has it."""
+        with translated(self._client):
+            return bool(self._client.set(self._turns + change, "", ex=seconds, nx=True))
+
+    def end_form(self, change: str) -> None:
+        with translated(self._client):
+            self._client.delete(self._turns + change)
+
+    def keep_form_result(self, names: Iterable[str], result: FormResult, seconds: int) -> None:
+        with translated(self._client), self._client.pipeline() as transaction:
+            for name in names:
+                transaction.set(self._results + name, json.dumps(asdict(result)), ex=seconds)
+            transaction.execute()
+
+    def form_results(self, *names: str) -> list[FormResult | None]:
+        with translated(self._client):
+            found = [self._client.get(self._results + name) for name in names]
+        return [FormResult(**json.loads(str(each))) if each else None for each in found]

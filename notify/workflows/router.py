@@ -270,6 +270,19 @@ class Router:
             messages += built
         return Plan(evaluation, self._reach(evaluation), messages)
 
+    def foresee_failure(self, run: Notification) -> PermanentFailure | None:
+        """Returns how a run would end now if none of its steps can be used. Changes nothing.
+
+        A step's condition counts as true. Raises as ``preview`` does.
+        """
+        evaluation = self.begin(Envelope(notification=run), self.read(run), [])
+        if evaluation.state.current:
+            return None
+        reach, workflow = self._reach(evaluation), evaluation.workflow
+        start = Situation(workflow=workflow, state=evaluation.state, reach=reach, now=self._now())
+        action = route(start).action if workflow.steps else None
+        return action if isinstance(action, PermanentFailure) else None
+
     def may_be_digested(self, run: Notification) -> bool:
         """Whether the run is not urgent, and has a workflow with a digest.
 

@@ -2,5 +2,5 @@
 
 ``app`` lists the screens. Each is a module with a router, and has its pages in ``templates``.
 ``access`` says who asks and what they may do; ``pages`` has what a handler answers with.
-``drafts`` is the editor for templates.
+``submissions`` makes every form safe to repeat. ``drafts`` is the editor for templates.
 """

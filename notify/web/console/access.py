@@ -10,12 +10,14 @@ from ipaddress import ip_address
 from typing import Annotated, Final
 
 from fastapi import Depends, HTTPException, Request
+from fastapi.concurrency import run_in_threadpool
 
 from notify.config.web import LOOPBACK, ROLES, ConsoleSettings, Role
 from notify.errors import LedgerUnavailable
 from notify.web.console.login import logged_in
 from notify.web.console.pages import url, with_query
-from notify.web.services import ServicesDep
+from notify.web.console.submissions import admit
+from notify.web.services import Services, ServicesDep
 
 _PROXY_HEADERS: Final = ("forwarded", "x-forwarded-", "x-real-ip", "via")
 # The longest name that Redis stores with a provider's mode or a suppression.
@@ -34,11 +36,20 @@ class User:
 
 @dataclass(frozen=True, slots=True)
 class Requires:
-    """A dependency that returns the user, refuses them, or sends them to the login."""
+    """A dependency that returns the user, refuses them, or sends them to the login.
+
+    Every change needs more than the viewer's role, so this is also where a repeated form ends.
+    """
 
     role: Role
 
-    def __call__(self, request: Request, services: ServicesDep) -> User:
+    async def __call__(self, request: Request, services: ServicesDep) -> User:
+        user = await run_in_threadpool(self._user, request, services)
+        if self.role != "viewer":
+            await admit(request)
+        return user
+
+    def _user(self, request: Request, services: Services) -> User:
         console = services.settings.console
         if console.login == "none":
             user = _local_user(request)

@@ -19,7 +19,7 @@ from notify.lookup.readings import check_label_names
 from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Viewer
 from notify.web.console.names import row_values
-from notify.web.console.pages import PAGE_SIZE, redirect_to_filters, render
+from notify.web.console.pages import PAGE_SIZE, redirect_to_filters, render, used_filters
 from notify.web.console.times import ZONE, read_bound
 from notify.web.console.wording import upper_first
 from notify.web.services import Services, ServicesDep
@@ -67,7 +67,7 @@ class ActivityQuery(BaseModel):
     @model_validator(mode="before")
     @classmethod
     def _without_unused_fields(cls, given: dict[str, Any]) -> dict[str, Any]:
-        used = {name: value for name, value in given.items() if value != ""}
+        used = used_filters(given)
         return used | {name: [*filter(None, given.get(name, ()))] for name in ("state", "label")}
 
     @property

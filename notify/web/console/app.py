@@ -3,11 +3,13 @@
 import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+from urllib.parse import unquote
 
 from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.concurrency import run_in_threadpool
 from fastapi.exceptions import RequestValidationError
+from fastapi.routing import APIRoute
 from fastapi.staticfiles import StaticFiles
 from starlette.exceptions import HTTPException
 
@@ -53,8 +55,9 @@ from notify.web.console import (
 )
 from notify.web.console.drafts import routes as drafts
 from notify.web.console.drafts.editor import Drafting
-from notify.web.console.pages import render
+from notify.web.console.pages import message_of, own_path, render, repeated
 from notify.web.console.sealed_queries import SEALED, SEALER, QuerySealer
+from notify.web.console.submissions import FormExchange, Repeated, conclude
 from notify.web.console.times import ZONE
 from notify.web.services import Services
 
@@ -143,6 +146,7 @@ async def _protect(request: Request, handle: Callable[[Request], Awaitable[Respo
     is_static = request.scope["path"].startswith("/static/")
     ZONE.set(load_zone(console.zone))
     SEALER.set(sealer := QuerySealer(request.app.state.services))
+    request.state.submission = FormExchange.begin()
     try:
         if console.login is None and not is_static:
             raise HTTPException(403, f"In notify.toml, console.login {LOGIN_IS_MISSING}.")
@@ -158,8 +162,11 @@ async def _protect(request: Request, handle: Callable[[Request], Awaitable[Respo
                 raise HTTPException(403, "This form did not come from a page of the console.")
         with time_limit(_QUERY_SECONDS):
             response = await handle(request)
+    except Repeated as repeat:
+        response = repeated(repeat.result)
     except Exception as error:
         response = _error_page(request, error)
+    await conclude(request, response, message_of(response))
     for name, value in _HEADERS.items():
         response.headers.setdefault(name, value)
     response.headers["Cache-Control"] = "no-cache" if is_static else "no-store"
@@ -182,6 +189,17 @@ def _error_page(request: Request, error: Exception) -> Response:
         log.error("a page of the console is broken", extra=event(error=safe_traceback(error)))
         status, title = 500, "Internal error"
         text = "This is a bug in Notify. The log of notify api has the details."
-    response = render(request, "error.html", status=status, title=title, text=text, code=status)
+    values: dict[str, Any] = {"title": title, "text": text, "back": _previous_page(request)}
+    response = render(request, "error.html", status=status, code=status, **values)
     response.headers.update(headers or {})
     return response
+
+
+def _previous_page(request: Request) -> str:
+    """The page from which the request came, or "" unless a link can open that again."""
+    origin = f"://{request.headers.get('host')}"
+    page = own_path(request.headers.get("referer", "").partition(origin)[2], "")
+    path = unquote(page.partition("?")[0])
+    routes = (each for router in SCREENS for each in router.routes if isinstance(each, APIRoute))
+    is_page = any("GET" in (e.methods or ()) and e.path_regex.fullmatch(path) for e in routes)
+    return page if is_page else ""

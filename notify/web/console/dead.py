@@ -28,7 +28,15 @@ from notify.lookup.secrecy import is_secret_letter, secret_letters
 from notify.lookup.timeline import letter_timeline
 from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Support, User, Viewer
-from notify.web.console.pages import PAGE_SIZE, csv_file, record_reveal, redirect, render, url
+from notify.web.console.pages import (
+    PAGE_SIZE,
+    csv_file,
+    record_reveal,
+    redirect,
+    render,
+    url,
+    used_filters,
+)
 from notify.web.console.times import ZONE, read_bound
 from notify.web.console.wording import reason_title
 from notify.web.services import Services, ServicesDep
@@ -78,8 +86,7 @@ class LetterQuery(BaseModel):
     @model_validator(mode="before")
     @classmethod
     def _without_unused_fields(cls, given: dict[str, Any]) -> dict[str, Any]:
-        used = {name: value for name, value in given.items() if value != ""}
-        return used | {"label": [*filter(None, given.get("label", ()))]}
+        return used_filters(given) | {"label": [*filter(None, given.get("label", ()))]}
 
     @property
     def filters(self) -> dict[str, Any]:
@@ -157,7 +164,7 @@ class LetterSelection(LetterQuery):
     ) -> list[tuple[str, Any]]:
         """The fields for the next page's form, with the bounds that ``wanted`` has now."""
         # What the user has typed into the last form is asked for again.
-        values = self.model_dump(exclude={"why", "number", "name"}, exclude_defaults=True) | changes
+        values = self.model_dump(exclude={"why", "number"}, exclude_defaults=True) | changes
         if isinstance(wanted, DeadLetterFilter):
             values["since"] = wanted.since and wanted.since.isoformat()
             values["until"] = wanted.until and wanted.until.isoformat()

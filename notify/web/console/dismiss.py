@@ -1,12 +1,12 @@
 """Dismissing dead letters: a question with their counts, and then the change."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Form, Query, Request, Response
 from pydantic import Field
 
 from notify.archive.browsing import last_number
-from notify.archive.dismissing import count_dismissible, dismiss
+from notify.archive.dismissing import count_dismissible, count_in_replays, dismiss
 from notify.web.console.access import Operator
 from notify.web.console.dead import LetterSelection
 from notify.web.console.pages import record_action, redirect, render, url
@@ -32,7 +32,8 @@ def ask(
     wanted = selection.to_selection(services, user)
     counts = count_dismissible(archive, wanted)
     fields = selection.pinned(wanted)
-    return render(request, "dismiss.html", selection=selection, fields=fields, counts=counts)
+    values: dict[str, Any] = {"counts": counts, "in_replays": count_in_replays(archive, wanted)}
+    return render(request, "dismiss.html", selection=selection, fields=fields, **values)
 
 
 @router.post("")
@@ -44,7 +45,9 @@ def dismiss_letters(
     back = url("/dead", state="open", needs_attention="true")
     total = sum(count_dismissible(archive, wanted).values())
     if not total:
-        return redirect(back, "None of these dead letters is open any more.")
+        return redirect(
+            back, "None of these dead letters is open any more, or a replay is sending them."
+        )
     # A filter's values can be personal data, so only its names are recorded.
     subject = " ".join(map(str, answer.letter)) or f"by {', '.join(answer.filters) or 'no filter'}"
     detail = ": ".join(filter(None, (f"{total} selected", answer.why.strip())))

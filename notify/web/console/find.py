@@ -2,7 +2,8 @@
 
 What was typed must not reach a URL, and with it histories and proxies' logs. Nor must its hash:
 all phone numbers of a country are hashed in minutes. So each search gets a random path, and its
-text stays in a cookie that the browser sends to that path only.
+text stays in a cookie that the browser sends to that path only. It counts only for the login
+that has searched.
 """
 
 import secrets
@@ -24,6 +25,7 @@ from notify.lookup.naming import person_of
 from notify.lookup.readings import readings
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
+from notify.web.console.login import session_mark
 from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
 from notify.web.console.person import is_known
@@ -61,7 +63,9 @@ def search(request: Request, user: Viewer, text: Annotated[str, Form()] = "") ->
         return redirect("/")
     path = url("/find", secrets.token_urlsafe(9))
     response = redirect(path)
-    set_cookie(request, response, _COOKIE, cookie, seconds=3600, path=path)
+    set_cookie(
+        request, response, _COOKIE, f"{session_mark(request)}.{cookie}", seconds=3600, path=path
+    )
     return response
 
 
@@ -70,9 +74,9 @@ def results(
     request: Request, services: ServicesDep, user: Viewer, after: str | None = None
 ) -> Response:
     stores, settings = services.stores, services.settings
-    text = unquote(request.cookies.get(_COOKIE, ""))
-    if not text:
-        return redirect("/", "A search link works for one hour, in one browser. Search again.")
+    mark, _, text = unquote(request.cookies.get(_COOKIE, "")).partition(".")
+    if not text or mark != session_mark(request):
+        return redirect("/", "A search link works for one hour, with one login. Search again.")
     texts = readings(text)
     if keys := [*filter(None, map(person_meant, texts))]:
         known = (key for key in keys if _known_person(key, services))
@@ -107,6 +111,7 @@ def results(
         topic=found.text,
         unrecorded=[each for each in found.unrecorded if each.id not in scheduled],
         has_unseen=found.has_unseen,
+        lacks_country_code=found.lacks_country_code,
         agenda=found.agenda,
         timelines=timelines,
         replies=found.replies,

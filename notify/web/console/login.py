@@ -2,9 +2,9 @@
 
 import hmac
 import logging
-import re
 import secrets
 import threading
+from hashlib import sha256
 from typing import Annotated, Final
 
 from fastapi import APIRouter, Depends, Form, HTTPException, Request, Response
@@ -13,7 +13,7 @@ from notify.config.users import ConsoleUser, hash_password, read_users
 from notify.config.web import Role
 from notify.errors import ConfigError
 from notify.telemetry.logs import event, recurring
-from notify.web.console.pages import redirect, render, set_cookie
+from notify.web.console.pages import own_path, redirect, render, set_cookie
 from notify.web.services import Services, ServicesDep
 
 log = logging.getLogger(__name__)
@@ -22,8 +22,6 @@ _COOKIE: Final = "notify_session"
 _SESSION_SECONDS: Final = 8 * 3600
 _GUESSES: Final = 5
 _GUESS_MINUTES: Final = 5
-# Browsers read "//host" and "/\host" as another site.
-_OWN_PATH: Final = re.compile(r"/(?![/\\])[!-~]*")
 # One password at a time: a flood of guesses gets one processor and scrypt's memory once.
 _hashing: Final = threading.Lock()
 
@@ -74,7 +72,7 @@ def log_in(
     services.stores.sessions.forget_guesses(guesses)
     services.stores.sessions.begin(_redis_name(user, cookie), _SESSION_SECONDS)
     log.info("logged in", extra=event(user=name))
-    response = redirect(next if _OWN_PATH.fullmatch(next) else "/")
+    response = redirect(own_path(next))
     set_cookie(request, response, _COOKIE, cookie, seconds=_SESSION_SECONDS)
     return response
 
@@ -98,6 +96,12 @@ def logged_in(request: Request, services: Services) -> tuple[str, Role] | None:
     if user and services.stores.sessions.is_open(_redis_name(user, cookie)):
         return name, user.role
     return None
+
+
+def session_mark(request: Request) -> str:
+    """Tells this login from all others, without revealing its cookie."""
+    login = f"{request.state.user.name} {request.cookies.get(_COOKIE, '')}"
+    return sha256(login.encode(errors="replace")).hexdigest()[:16]
 
 
 def _find_user(services: Services, name: str) -> ConsoleUser | None:

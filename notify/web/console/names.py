@@ -14,6 +14,7 @@ from notify.core.record import NotificationRecord
 from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.lookup.naming import person_of
+from notify.lookup.resends import sent_again
 from notify.lookup.story import Story
 from notify.lookup.waits import waits_of
 from notify.recipients import mask
@@ -73,4 +74,5 @@ def row_values(
     labels = [*(each.labels for each in records), *(each.details.labels for each in unrecorded)]
     keys = [*map(person_of, records), *(each.person_key for each in unrecorded), *people]
     names = read_names(stores, keys, labels)
-    return {"waits": waits_of(records, stores), "names": names}
+    again = sent_again(records, stores)
+    return {"waits": waits_of(records, stores), "names": names, "sent_again": again}

@@ -1,13 +1,11 @@
 """The screen Notification: the story of one, and what support can do about it."""
 
-import threading
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Form, HTTPException, Request, Response
-from pydantic import BaseModel
 
 from notify.archive import ArchivedLetter
 from notify.archive.actions import REPLAY_ACTION
@@ -19,12 +17,16 @@ from notify.batches.replay_rules import (
     ReplayRequest,
     describe_change,
 )
+from notify.core.deadletter import DeadLetter
 from notify.core.kept_content import KeptContent
-from notify.core.kinds import Kind
+from notify.core.kinds import WORKFLOW_KINDS, Kind
 from notify.core.labels import InternalLabels
-from notify.core.notification import ID_PATTERN
+from notify.core.notification import ID_PATTERN, Notification
+from notify.core.outcomes import Reason
+from notify.core.person import person_key
 from notify.core.record import State
 from notify.core.runs import HistoryKind
+from notify.delivery.forecast import run_forecast
 from notify.errors import (
     BrokerUnavailable,
     InvalidNotification,
@@ -51,11 +53,11 @@ from notify.lookup.story import RunEvent, Story
 from notify.lookup.timeline import Event, timeline
 from notify.lookup.tree import family_tree
 from notify.operations.cancelling.family import cancel_family
-from notify.operations.sending_again import plan_resend
-from notify.recipients import read_recipient
+from notify.operations.sending_again import has_own_address, plan_resend
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.broadcasts import reach_values
 from notify.web.console.content import revealed
+from notify.web.console.corrections import Addressed, CorrectionForm, field_error, is_readdressed
 from notify.web.console.names import read_names
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
 from notify.web.console.unused_steps import unused_steps
@@ -74,23 +76,25 @@ _PROBLEMS: Final = {
         "This recipient is suppressed. Enter another one, or remove the suppression first.",
     ),
 }
-# Two replays never send the same letter. This only spares a double click a second, empty one.
-_sending_again: Final = threading.Lock()
 
 
-class SendAgainForm(BaseModel):
-    """``recipient`` is empty to keep it. ``twice`` and ``late`` accept a risk."""
+class SendAgainForm(CorrectionForm):
+    """``twice`` and ``late`` accept a risk."""
 
-    recipient: str = ""
     twice: bool = False
     late: bool = False
 
     def replay(self, row: ArchivedLetter, services: Services, user: User) -> ReplayRequest:
-        """Refuses another recipient of a secret."""
-        if self.recipient.strip() and is_secret_letter(row.letter, services.settings):
-            raise HTTPException(403, "A secret can go only to its own recipient.")
+        """Also normalises ``recipient``, and refuses another one for a secret."""
+        if is_secret_letter(row.letter, services.settings) and is_readdressed(row.letter, services):
+            raise HTTPException(
+                403,
+                "It may have a login code, and this person's address was corrected here since."
+                " Its application must send a new one.",
+            )
+        self.recipient = _addressed(row.letter, services).corrected(self.recipient, services)
         edits = ReplayEdits(
-            recipient=self.recipient.strip() or None, expires_in=3600 if self.late else None
+            recipient=self.recipient or None, expires_in=3600 if self.late else None
         )
         return ReplayRequest(wanted=(row.seq,), actor=user.name, edits=edits, unknown=self.twice)
 
@@ -167,10 +171,7 @@ def reveal(request: Request, services: ServicesDep, user: Support, id: str, seq:
 def send_again_form(
     request: Request, services: ServicesDep, user: Support, id: str, seq: int
 ) -> Response:
-    row = _letter(services, id, seq)
-    values: dict[str, Any] = {"id": id, "row": row, "form": SendAgainForm(), "ready": False}
-    is_secret = is_secret_letter(row.letter, services.settings)
-    return render(request, "send_again.html", is_secret=is_secret, **values)
+    return _send_again_page(request, services, _letter(services, id, seq), SendAgainForm())
 
 
 @router.post("/letters/{seq}")
@@ -183,27 +184,33 @@ def ask_to_send_again(
     form: Annotated[SendAgainForm, Form()],
 ) -> Response:
     """The dry run. Answers with the question, or with the form and what stands in the way."""
-    row, errors, is_rendered, forecast = _letter(services, id, seq), {}, False, None
-    is_secret = is_secret_letter(row.letter, services.settings)
+    row = _letter(services, id, seq)
+    if form.edit:
+        return _send_again_page(request, services, row, form)
+    letter, errors = row.letter, {}
     try:
-        if form.recipient.strip():
-            form.recipient = read_recipient(
-                row.letter.channel or "", form.recipient, services.settings.texts.default_region
-            )
         plan = services.replays.plan(form.replay(row, services, user))
-        (_, left_out, note), is_rendered = plan.verdicts[seq], bool(plan.rendered)
-        forecast = plan.forecasts.get(seq)
-        if is_secret and left_out is LeftOutReason.SUPPRESSED:
-            errors[""] = "This recipient is suppressed. Remove the suppression first."
-        elif left_out:
-            field, problem = _PROBLEMS.get(left_out, ("", f"It cannot be sent again: {note}"))
-            errors[field] = problem
     except InvalidNotification as error:
-        errors["recipient"] = f"The {error.field} {error.problem}"
-    values: dict[str, Any] = {"id": id, "row": row, "form": form, "errors": errors}
-    values |= {"is_rendered": is_rendered, "forecast": forecast, "is_secret": is_secret}
-    status = 400 if errors else 200
-    return render(request, "send_again.html", status=status, ready=not errors, **values)
+        if error.field == "recipient":
+            errors = field_error(letter.channel or "", error)
+        elif error.field == "expires_at":
+            errors = dict([_PROBLEMS[LeftOutReason.EXPIRED]])
+        else:
+            errors = {"": f"It cannot be sent again: {error}"}
+        return _send_again_page(request, services, row, form, status=400, errors=errors)
+    (_, left_out, note), forecast = plan.verdicts[seq], plan.forecasts.get(seq)
+    if plan.ready and letter.notification and letter.kind in WORKFLOW_KINDS:
+        forecast = run_forecast(Notification.from_dict(letter.notification), services.stores)
+    if left_out is LeftOutReason.SUPPRESSED and not _addressed(letter, services).is_correctable:
+        errors[""] = "This recipient is suppressed. Remove the suppression first."
+    elif left_out:
+        field, problem = _PROBLEMS.get(left_out, ("", f"It cannot be sent again: {note}"))
+        errors[field] = problem
+    elif forecast and forecast.reason == letter.reason == Reason.SUPPRESSED:
+        errors[""] = f"It would fail again: {forecast.detail}"
+    values: dict[str, Any] = {"is_rendered": bool(plan.rendered), "forecast": forecast}
+    values |= {"status": 400, "errors": errors} if errors else {"ready": True}
+    return _send_again_page(request, services, row, form, **values)
 
 
 @router.post("/letters/{seq}/send")
@@ -215,27 +222,29 @@ def send_again(
     seq: int,
     form: Annotated[SendAgainForm, Form()],
 ) -> Response:
-    replay = form.replay(_letter(services, id, seq), services, user)
-    with _sending_again:
-        plan = services.replays.plan(replay)
-        if not plan.ready:
-            note = plan.verdicts[seq][2]
-            return redirect(url("/notifications", id), f"No further copy was sent: {note}.")
-        name = services.replays.begin(replay)
-        corrected = plan.edits.get("recipient")
-        detail = f"{id}, recipient ({describe_change('recipient', corrected)})" if corrected else id
-        record_action(request, REPLAY_ACTION, name, detail)
-        return _publish(services, id, name)
+    row = _letter(services, id, seq)
+    replay = form.replay(row, services, user)
+    plan = services.replays.plan(replay)
+    if not plan.ready:
+        note = plan.verdicts[seq][2]
+        return redirect(url("/notifications", id), f"No further copy was sent: {note}.")
+    name = services.replays.begin(replay)
+    corrected = plan.edits.get("recipient")
+    detail = f"{id}, recipient ({describe_change('recipient', corrected)})" if corrected else id
+    record_action(request, REPLAY_ACTION, name, detail)
+    message = _publish(services, name)
+    if form.recipient and form.store:
+        message += f" {_addressed(row.letter, services).store(request, services, form.recipient)}"
+    return redirect(url("/notifications", id), message.strip())
 
 
 @router.post("/finish")
 def finish_sending(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
-    with _sending_again:
-        name = _interrupted_replay(services, _story(services, id))
-        if name is None:
-            return redirect(url("/notifications", id))
-        record_action(request, "batch resume", name, id)
-        return _publish(services, id, name)
+    name = _interrupted_replay(services, _story(services, id))
+    if name is None:
+        return redirect(url("/notifications", id))
+    record_action(request, "batch resume", name, id)
+    return redirect(url("/notifications", id), _publish(services, name))
 
 
 @router.get("/cancel")
@@ -296,6 +305,37 @@ def _letter(services: Services, id: str, seq: int) -> ArchivedLetter:
     raise NotFound("this dead letter is no longer in the archive")
 
 
+def _addressed(letter: DeadLetter, services: Services) -> Addressed:
+    channel = letter.channel or ""
+    return Addressed(
+        channel=channel,
+        recipient=letter.recipient or "",
+        labels=InternalLabels(letter.labels),
+        is_correctable=has_own_address(letter.kind, channel)
+        and not is_secret_letter(letter, services.settings),
+    )
+
+
+def _send_again_page(
+    request: Request, services: Services, row: ArchivedLetter, form: SendAgainForm, **values: Any
+) -> Response:
+    """The form, or with ``ready`` the question."""
+    letter, addressed = row.letter, _addressed(row.letter, services)
+    person = person_key(addressed.recipient) if letter.kind in WORKFLOW_KINDS else None
+    return render(
+        request,
+        "send_again.html",
+        id=letter.id,
+        row=row,
+        form=form,
+        addressed=addressed,
+        owner=addressed.owner(services) if form.recipient else None,
+        person=person,
+        is_secret=is_secret_letter(letter, services.settings),
+        **{"ready": False} | values,
+    )
+
+
 def _interrupted_replay(services: Services, story: Story) -> str | None:
     """The name of a replay of this one notification that stopped before RabbitMQ had it."""
     for letter in story.letters:
@@ -306,10 +346,9 @@ def _interrupted_replay(services: Services, story: Story) -> str | None:
     return None
 
 
-def _publish(services: Services, id: str, name: str) -> Response:
+def _publish(services: Services, name: str) -> str:
     """Runs the replay. If RabbitMQ fails, the notification's page says so and offers to finish."""
-    message = ""
     with suppress(BrokerUnavailable, PublishError):
         sent = services.replays.resume(name, Options(patience=0)).sent
-        message = "Sent again." if sent else "It was not sent again; the timeline says why."
-    return redirect(url("/notifications", id), message)
+        return "Sent again." if sent else "It was not sent again; the timeline says why."
+    return ""

@@ -2,7 +2,9 @@
 
 import csv
 import io
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from http.cookies import SimpleCookie
 from itertools import islice
 from typing import Annotated, Any, Final
 from urllib.parse import quote, unquote, urlencode
@@ -25,24 +27,30 @@ from notify.core.labels import (
     has_internal_prefix,
     is_personal_label,
 )
+from notify.core.recipient_syntax import trim
 from notify.core.runs import ROUTER
-from notify.core.times import micros
+from notify.core.times import instant, micros
+from notify.delivery.forecast import NOT_STORED
 from notify.lookup.causes import cause_text, explain_for
 from notify.lookup.folding import omissions
 from notify.lookup.naming import addressee, masked_in_prose, person_of, shown_labels
+from notify.stores.sessions import FormResult
 from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
 from notify.web.console import times, wording
 from notify.web.console.names import KnownNames, run_channels
 from notify.web.console.person_paths import person_link
 from notify.web.console.sealed_queries import sealed
+from notify.web.console.submissions import STAMP
 
 PAGE_SIZE: Final = 50
 Microseconds = Annotated[int, Field(ge=0, lt=2**62)]
 """A time in a URL, counted from 1970."""
 _MESSAGE_COOKIE: Final = "notify_message"
-_MAX_MESSAGE: Final = 300
+_MAX_MESSAGE: Final = 400
 _EXPORTED_AT_ONCE: Final = 500
+# Browsers read "//host" and "/\host" as another site.
+_OWN_PATH: Final = re.compile(r"/(?![/\\])[!-~]*")
 
 
 def render(request: Request, template: str, /, *, status: int = 200, **values: Any) -> Response:
@@ -61,6 +69,11 @@ def render(request: Request, template: str, /, *, status: int = 200, **values: A
         "names": KnownNames(),
     }
     html = _TEMPLATES.get_template(template).render(shared | values)
+    own = request.state.submission
+    # Only a browser has a history, to which Back returns.
+    is_in_history = request.method == "GET" and "text/html" in request.headers.get("accept", "")
+    if own.asks and is_in_history and request.query_params.get(STAMP) != own.stamp:
+        return redirect(with_query(request, **{STAMP: own.stamp}))
     # Strangers' text may hold lone surrogates, and characters that reorder what stands around them.
     response = HTMLResponse(legible(html), status)
     if message:
@@ -93,11 +106,31 @@ def redirect(path: str, message: str = "") -> Response:
     return response
 
 
+def message_of(response: Response) -> str:
+    """The message that ``redirect`` has put into a response."""
+    found = SimpleCookie(response.headers.get("set-cookie", "")).get(_MESSAGE_COOKIE)
+    return unquote(found.value) if found else ""
+
+
+def repeated(first: FormResult) -> Response:
+    """Answers a repeated form. The message has a time, because things may have changed since."""
+    note = f"This was already done on {times.local(instant(first.at))}, and was not repeated."
+    return redirect(
+        first.location, f"{note} Its result: {first.message}" if first.message else note
+    )
+
+
 async def redirect_to_filters(request: Request) -> Response:
     """Turns a form of filters into the URL of its page. A browser would not seal the addresses."""
     async with request.form(max_files=0) as form:
         query = {name: [*filter(None, form.getlist(name))] for name in form}
     return redirect(await run_in_threadpool(lambda: url(request.scope["path"], **query)))
+
+
+def used_filters(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Removes the padding that a paste brings along, and then the fields that are empty."""
+    trimmed = {name: trim(each) if isinstance(each, str) else each for name, each in given.items()}
+    return {name: each for name, each in trimmed.items() if each != ""}
 
 
 def set_cookie(
@@ -116,6 +149,7 @@ def record_action(request: Request, action: str, subject: str, detail: str = "")
     """
     name = request.state.user.name
     note_action(request.app.state.services.stores.database, name, action, subject, detail)
+    request.state.submission.has_changed = True
     _log_action(request, f"{action} {subject}")
 
 
@@ -141,6 +175,11 @@ def url(path: str, /, *segments: object, **query: Any) -> str:
     return f"{path}?{urlencode(given, doseq=True, errors='replace')}" if given else path
 
 
+def own_path(given: str, default: str = "/") -> str:
+    """Returns a page to go to that came with a request, unless it is on another site."""
+    return given if _OWN_PATH.fullmatch(given) else default
+
+
 def with_query(request: Request, /, **changes: Any) -> str:
     """The address of this page with some parameters changed; None removes one."""
     query = {name: request.query_params.getlist(name) for name in request.query_params}
@@ -162,7 +201,9 @@ _TEMPLATES.globals.update(
     internal=InternalLabels,
     has_internal_prefix=has_internal_prefix,
     is_personal_label=is_personal_label,
+    NOT_STORED=NOT_STORED,
     ROUTER=ROUTER,
+    STAMP=STAMP,
     explain_for=explain_for,
     failure_cause=failure_cause,
     omissions=omissions,

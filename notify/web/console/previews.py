@@ -81,6 +81,8 @@ def send_test(
     try:
         if form.channel not in _test_channels(services, template):
             raise InvalidNotification("channel", "is not available for this template")
+        if form.channel == PERSON and _is_address(form.recipient, services):
+            raise InvalidNotification("recipient", "must be a person's id, and not their address")
         wanted = SendRequest(
             template=name,
             variables=template.samples,
@@ -99,6 +101,12 @@ def send_test(
         errors = {field: f"The {error.field} {error.problem}" if field else str(error)}
         return _page(request, services, template, form, status=400, errors=errors)
     return redirect(url("/templates", name, language=form.language, sent=form.id))
+
+
+def _is_address(text: str, services: Services) -> bool:
+    """Whether the text looks like an address, and no stored person has it as their id."""
+    text = text.strip()
+    return ("@" in text or text.startswith("+")) and not services.stores.people.get(text).exists
 
 
 def _template(services: Services, name: str, language: str) -> Template:

@@ -1,11 +1,9 @@
 """Replay: a dry run, a question, and then a batch.
 
 Nothing is stored between these pages. The dry run adds the number of the archive's last letter to
-the selection, so that later ones stay out. The question adds the name of the batch, so that a form
-that is sent twice begins one replay.
+the selection, so that later ones stay out.
 """
 
-import threading
 from dataclasses import replace
 from typing import Annotated, Any, Final
 
@@ -29,7 +27,6 @@ _MAX_LETTERS: Final = 25_000
 _EXAMINED: Final = 100
 # Above this, the operator has to type the number.
 _MANY: Final = 1000
-_beginning: Final = threading.Lock()
 
 
 class _Order(LetterSelection):
@@ -54,7 +51,6 @@ class _Order(LetterSelection):
 
 
 class _Answer(_Order):
-    name: str = Field(pattern=r"^replay-[0-9a-f-]{1,40}$")
     why: str = Field(default="", max_length=200)
     number: str = ""
 
@@ -73,26 +69,23 @@ def ask(
     request: Request, services: ServicesDep, user: Operator, order: Annotated[_Order, Query()]
 ) -> Response:
     values = _plan(services, order, user)
-    return render(request, "replay_question.html", name=new_replay_name(), why="", **values)
+    return render(request, "replay_question.html", why="", **values)
 
 
 @router.post("")
 def begin(
     request: Request, services: ServicesDep, user: Operator, answer: Annotated[_Answer, Form()]
 ) -> Response:
-    name, why = answer.name, answer.why.strip()
+    name, why = new_replay_name(), answer.why.strip()
     errors = {} if why else {"why": "enter a reason for the replay"}
     if answer.at_most > _MANY and answer.number.replace(",", "").strip() != str(answer.at_most):
         errors["number"] = "type the number of dead letters"
     if errors:
-        values = _plan(services, answer, user) | {"name": name, "why": why}
+        values = _plan(services, answer, user) | {"why": why}
         return render(request, "replay_question.html", status=400, errors=errors, **values)
     wanted = replace(answer.to_request(services, user), name=name)
-    with _beginning:
-        if services.batches.find(name):
-            return redirect(url("/batches", name), "This replay has already started.")
-        record_action(request, "dead replay", name, f"{answer.at_most} selected: {why}")
-        services.replays.begin(wanted)
+    record_action(request, "dead replay", name, f"{answer.at_most} selected: {why}")
+    services.replays.begin(wanted)
     request.app.state.runner.start(services.stores, services.batches.get(name))
     return redirect(url("/batches", name), "Replay started. You can leave this page.")
 

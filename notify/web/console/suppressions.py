@@ -20,11 +20,11 @@ from notify.web.console.access import Support, Viewer
 from notify.web.console.pages import (
     PAGE_SIZE,
     Microseconds,
+    own_path,
     record_action,
     record_reveal,
     redirect,
     render,
-    url,
 )
 from notify.web.services import Services, ServicesDep
 
@@ -100,11 +100,11 @@ def ask_to_lift(
     user: Support,
     channel: ChannelName,
     since: Microseconds,
-    id: str = "",
+    back: str = "",
 ) -> Response:
-    """``id`` is the notification to return to."""
+    """``back`` is the page to return to."""
     found = _find(services, channel, since)
-    return render(request, "suppression.html", suppression=found, id=id, revealed=False)
+    return _question(request, found, back)
 
 
 @router.post("/{channel}/{since}/reveal")
@@ -114,11 +114,11 @@ def reveal(
     user: Support,
     channel: ChannelName,
     since: Microseconds,
-    id: Annotated[str, Form()] = "",
+    back: Annotated[str, Form()] = "",
 ) -> Response:
     found = _find(services, channel, since)
     record_reveal(request, f"suppression {channel} {mask(found.recipient)}")
-    return render(request, "suppression.html", suppression=found, id=id, revealed=True)
+    return _question(request, found, back, revealed=True)
 
 
 @router.post("/{channel}/{since}")
@@ -128,21 +128,25 @@ def lift(
     user: Support,
     channel: ChannelName,
     since: Microseconds,
-    id: Annotated[str, Form()] = "",
+    back: Annotated[str, Form()] = "",
     cause: Annotated[list[str] | None, Form()] = None,
 ) -> Response:
     """Lifts the chosen causes. The form of a suppression with only one has no choice."""
     found = _find(services, channel, since)
     chosen = [each for each in found.causes if each.name in (cause or ())]
     if not (chosen := chosen if cause or found.causes[1:] else [*found.causes]):
-        values: dict[str, Any] = {"suppression": found, "id": id, "revealed": False}
         errors = {"cause": "Choose the causes to remove."}
-        return render(request, "suppression.html", status=400, errors=errors, **values)
+        return _question(request, found, back, status=400, errors=errors)
     masked = mask(found.recipient)
     record_action(request, "suppression remove", f"{channel} {masked}", describe_causes(chosen))
     rest = lift_causes(services.stores, found, {each.name for each in chosen}, by=user.name)
     result = f"is still suppressed, {describe_causes(rest)}" if rest else "is no longer suppressed"
-    return redirect(url("/notifications", id) if id else "/suppressions", f"{masked} {result}.")
+    return redirect(own_path(back, router.prefix), f"{masked} {result}.")
+
+
+def _question(request: Request, found: Suppression, back: str, **values: Any) -> Response:
+    values = {"revealed": False, **values, "back": own_path(back, router.prefix)}
+    return render(request, "suppression.html", suppression=found, **values)
 
 
 def _latest_id(services: Services, recipient_key: str) -> str | None:

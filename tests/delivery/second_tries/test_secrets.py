@@ -216,7 +216,7 @@ def test_a_replay_keeps_each_priority_unless_it_is_given_one(site):
 
     assert counts() == counts("--priority", "own") == (2, 0)
     assert counts("--priority", "normal") == (1, 1)
-    site.page("/replay", {"label": label, "name": "replay-1", "why": "a test", "at_most": 3})
+    site.page("/replay", {"label": label, "why": "a test", "at_most": 3})
     assert [site.ended(who.run, 2).priority for who in (unsubscribed, other)] == ["urgent"] * 2
     assert [site.arrivals(who.sms) for who in people] == [1, 0, 1]
 

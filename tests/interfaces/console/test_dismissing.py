@@ -1,10 +1,15 @@
 """What needs attention, and dismissing dead letters, in a browser."""
 
+from dataclasses import replace
+
 import pytest
 from playwright.sync_api import expect
 
 from notify.archive import DeadLetterFilter
-from tests.interfaces.console.operating import actions, archive, click, get
+from notify.batches.replay_rules import ReplayRequest
+from notify.schedules.failed.replaying import replays_on
+from notify.stores import Stores
+from tests.interfaces.console.operating import actions, archive, click, get, says
 from tests.support.waiting import eventually
 from tests.support.web.page_checks import HOSTILE, check_page
 
@@ -59,3 +64,25 @@ def test_the_question_is_accessible(site, page):
     assert "None of these dead letters is open any more" in click(page, "Yes, dismiss")
     page.goto("/actions?subject=question:1")
     expect(page.locator("tbody tr")).to_contain_text(["command line"])
+
+
+def test_dismissing_stops_what_a_replay_has_not_put_on_its_way(site, page):
+    archive(site, "running", range(3))
+    with Stores(site.settings) as stores:
+        replays = replays_on(stores)
+        name = replays.begin(ReplayRequest(wanted=DeadLetterFilter(batch="running"), actor="ann"))
+        first, second, _ = (replace(e, generation=2) for e in replays.batches.letters(name))
+        replays.batches.take_letters([first])
+        page.goto("/dismiss?batch=running")
+        says(
+            page, "2 open dead letters will be", "has yet to send 2", "put 1 dead letter on the way"
+        )
+        check_page(page, "dismiss-replay")
+        assert "2 dead letters were dismissed" in click(page, "Yes, dismiss")
+        # The replay may have read a letter just before its dismissal.
+        assert replays.batches.take_letters([second])[second.number].is_dismissed
+        assert replays.resume(name).results == {"sent": 1, "dismissed": 2}
+        assert "dismissed before its turn" in get(site, f"/batches/{name}").text
+
+        again = DeadLetterFilter(batch="running", state="dismissed")
+        assert replays.run(ReplayRequest(wanted=again, actor="ann")).sent == 2

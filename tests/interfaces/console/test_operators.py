@@ -315,12 +315,10 @@ def test_the_overview_shows_the_last_day_and_what_waits(site: Deployment, page: 
 
 
 def test_a_replay_outlives_the_web_process(deployment: Deployment) -> None:
-    name = "replay-1"
     archive(deployment, "long", range(500))
     process = deployment.api(console=True)
-    post(
-        deployment, "/replay", {"all": "true", "at_most": 500, "rate": 5, "name": name, "why": "a"}
-    )
+    started = post(deployment, "/replay", {"all": "true", "at_most": 500, "rate": 5, "why": "a"})
+    name = started.url.rpartition("/")[2]
     eventually(lambda: stored(deployment, name).sent, "the replay runs")
     process.kill()
     before = stored(deployment, name).sent

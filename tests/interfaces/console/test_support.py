@@ -281,6 +281,8 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
     press(page, "Remove the suppression")
     site.cli("suppression", "add", "email", "ada@example.com")
     page.goto(question)
+    says(page, "was not repeated")
+    page.goto(question.partition("?")[0])
     says(page, "has been removed")
     page.goto("/actions?subject=example.com")
     expect(page.locator(".badge")).to_have_text(["suppression remove", "reveal", "suppression add"])

@@ -49,7 +49,7 @@ from notify.stores.process_notes import ProcessNotes
 from notify.stores.queue_losses import QueueLossNotes
 from notify.stores.retry_copies import RetryCopies
 from notify.stores.sequences import SequencePlans
-from notify.stores.sessions import Sessions
+from notify.stores.sessions import FormResult, Sessions
 from notify.stores.template_versions import TemplateVersions
 from tests.support.deployment import sms
 from tests.support.redis.ledger_driver import ID, LedgerDriver
@@ -168,6 +168,8 @@ def fill_every_family(stores, driver):
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)
     stores.sessions.path_secret()
+    stores.sessions.begin_form(OWNER, 600)
+    stores.sessions.keep_form_result([OWNER], FormResult(at=1, location="/", message=""), 600)
     stores.runs.fix(
         OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
     )

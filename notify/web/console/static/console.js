@@ -1,4 +1,11 @@
-// Copies ids, and keeps the pages that ask for it up to date. Every page works without this script.
+// Ignores double clicks, copies ids, and keeps the pages that ask for it up to date. Every page works without this script.
+
+// The second click of a double click may hit the next page, where Resume has replaced Pause.
+addEventListener("click", (event) => {
+  if (event.detail < 2 || !event.target.closest("button")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, { capture: true });
 
 document.addEventListener("click", async ({ target }) => {
   if (!target.matches(".copy")) return;

@@ -6,13 +6,13 @@ from it, and sends a step without that if the plan is gone.
 """
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
 from hashlib import blake2b
 from typing import Any, Final, Self
 
-from notify.core.stored_values import from_known_fields
+from notify.core.stored_values import field_values, from_known_fields
 
 MAX_STEPS: Final = 20
 MAX_SPAN: Final = timedelta(days=400)
@@ -73,7 +73,7 @@ class PlannedStep:
         return self.person, self.topic
 
     def to_dict(self) -> dict[str, Any]:
-        return {name: value for name, value in asdict(self).items() if value}
+        return {name: value for name, value in field_values(self).items() if value}
 
     @classmethod
     def from_dict(cls, values: dict[str, Any]) -> Self:
@@ -99,7 +99,7 @@ class SequenceEnding:
     reply: str = ""
 
     def to_json(self) -> str:
-        return _encode({name: value for name, value in asdict(self).items() if value})
+        return _encode({name: value for name, value in field_values(self).items() if value})
 
     @classmethod
     def from_json(cls, text: str) -> Self:

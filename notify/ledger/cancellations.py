@@ -13,7 +13,7 @@ same label or template is sent. Those of one selector add up in one entry, and o
 import json
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from hashlib import blake2b
@@ -29,7 +29,7 @@ from notify.core.labels import InternalLabels, is_own_label
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.runs import PERSON
-from notify.core.stored_values import from_known_fields
+from notify.core.stored_values import field_values, from_known_fields
 from notify.core.times import instant, instant_from_ms
 from notify.directory.cancellations import (
     CANCEL,
@@ -208,7 +208,7 @@ class Cancellation:
         return f"{self.scope} was cancelled{by}"
 
     def to_json(self) -> str:
-        values = {name: value for name, value in asdict(self).items() if value is not None}
+        values = {name: value for name, value in field_values(self).items() if value is not None}
         return json.dumps(values, sort_keys=True, default=datetime.isoformat)
 
     @classmethod

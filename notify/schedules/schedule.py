@@ -558,7 +558,7 @@ def _problems(
     yield from _delay_problems(schedule, now)
     if schedule.for_many:
         yield from _batch_problems(schedule, settings)
-    else:
+    elif not schedule.is_step:  # A step has just been built, and has room for the firing's labels.
         yield from _notification_problems(schedule, settings, templates, now)
 
 

@@ -25,7 +25,6 @@ from notify.cli.table_files import (
     open_table,
     reading_options,
     show_import,
-    valid_rows,
 )
 from notify.cli.table_options import TableOptions
 from notify.core.properties import property_warnings
@@ -77,9 +76,8 @@ def import_(
     """
     with open_table(context, path, people_columns(), reading) as table:
         ignored = ignore_other_whatsapp(table, context.settings)
-        read = partial(read_people, table, context.settings)
-        kinds, invalid = check_rows(table, _with_warnings(read()), on_error, _kind_of)
-        rows = valid_rows(read())
+        read = _with_warnings(read_people(table, context.settings))
+        kinds, invalid, rows = check_rows(table, read, on_error, _kind_of)
         counts: Imported | None
         if yes:
             counts = context.stores.people.update_many(

@@ -24,7 +24,6 @@ from notify.cli.table_files import (
     open_table,
     reading_options,
     show_import,
-    valid_rows,
 )
 from notify.cli.table_options import TableOptions
 from notify.core.channels import CHANNELS
@@ -102,9 +101,9 @@ def import_(
     region, stored = context.settings.texts.default_region, context.stores.suppressions
     with open_table(context, path, import_columns(channel), reading) as table:
         defaults: dict[str, Any] = {"channel": channel, "reason": reason, "scope": scope}
-        read = partial(read_suppressions, table, by=context.by, region=region, **defaults)
-        kinds, invalid = check_rows(table, read(), on_error, _kind_of)
-        effects = import_suppressions(stored, valid_rows(read()), narrow=narrow, dry_run=not yes)
+        read = read_suppressions(table, by=context.by, region=region, **defaults)
+        kinds, invalid, rows = check_rows(table, read, on_error, _kind_of)
+        effects = import_suppressions(stored, rows, narrow=narrow, dry_run=not yes)
     totals = {each: sum(n for (_, e), n in effects.items() if e is each) for each in ImportEffect}
     channels, scopes = Counter[str](), Counter[str]()
     for kind, count in kinds.items():

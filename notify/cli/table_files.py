@@ -1,5 +1,6 @@
 """What the commands share that import a table into Redis, or export one from it."""
 
+import pickle
 import shutil
 import sys
 from collections import Counter
@@ -52,15 +53,18 @@ def open_table(
 
 def check_rows(
     table: Table, rows: Iterable[_T | Row], on_error: str, kind: Callable[[_T], str]
-) -> tuple[Counter[str], int]:
+) -> tuple[Counter[str], int, Iterator[_T]]:
     """Counts the valid rows by kind, and the invalid ones. Prints the first errors.
 
+    Also returns the valid rows. They wait in a nameless temporary file, so each is checked once.
     Raises ``InvalidInput`` if a row is invalid and ``on_error`` is "stop".
     """
     kinds, invalid = Counter[str](), 0
+    valid = click.get_current_context().with_resource(TemporaryFile())  # noqa: SIM115
     for row in rows:
         if not isinstance(row, Row):
             kinds[kind(row)] += 1
+            pickle.dump(row, valid)
             continue
         invalid += 1
         if invalid <= _SHOWN_ERRORS:
@@ -70,11 +74,8 @@ def check_rows(
             f"{table.name}: nothing was imported; correct the invalid rows ({invalid}),"
             " or use --on-error skip"
         )
-    return kinds, invalid
-
-
-def valid_rows(rows: Iterable[_T | Row]) -> Iterator[_T]:
-    return (row for row in rows if not isinstance(row, Row))
+    valid.seek(0)
+    return kinds, invalid, (pickle.load(valid) for _ in range(kinds.total()))
 
 
 def show_import(

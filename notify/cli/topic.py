@@ -26,7 +26,6 @@ from notify.cli.table_files import (
     open_table,
     reading_options,
     show_import,
-    valid_rows,
 )
 from notify.cli.table_options import TableOptions
 from notify.cli.tables import show_rows
@@ -169,9 +168,9 @@ def import_(
     """
     default = None if default is None else read_topic(default, "--topic")
     with open_table(context, path, subscription_columns(default), reading) as table:
-        read = partial(read_subscriptions, table, default)
-        kinds, invalid = check_rows(table, read(), on_error, lambda _: "subscription")
-        changes = ((name, id, True) for name, id in valid_rows(read()))
+        read = read_subscriptions(table, default)
+        kinds, invalid, rows = check_rows(table, read, on_error, lambda _: "subscription")
+        changes = ((name, id, True) for name, id in rows)
         added = context.stores.topics.change(changes, by=context.by).added if yes else None
     valid = kinds.total()
     lines = [f"{valid} in the file", *([f"{invalid} rejected"] if invalid else [])]

@@ -1,6 +1,7 @@
 """A small client for the HTTP API of Notify."""
 
-from notify_client.async_client import AsyncClient
+from typing import TYPE_CHECKING
+
 from notify_client.callbacks import verify_callback
 from notify_client.client import Client
 from notify_client.endpoints import Delivery, DeliveryAttempt, Endpoint
@@ -42,6 +43,19 @@ from notify_client.sequences import (
 from notify_client.tenants import Account, Tenant, TenantTexts
 from notify_client.topics import BroadcastStatus, MissedRun
 from notify_client.usage import Usage, UsageRow
+
+if TYPE_CHECKING:
+    from notify_client.async_client import AsyncClient
+else:
+
+    def __getattr__(name: str) -> object:
+        """Imports asyncio only for the programs that use it."""
+        if name != "AsyncClient":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from notify_client.async_client import AsyncClient
+
+        return AsyncClient
+
 
 __all__ = [
     "Accepted",

@@ -1,19 +1,22 @@
-"""HTTP requests to the API, and when they are retried."""
+"""HTTP requests to the API, and when they are retried.
+
+The libraries are imported at the first request. They take two thirds of the package's import time,
+which a process that only verifies callbacks or writes to an outbox need not spend.
+"""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, NamedTuple, TypeVar
-
-import requests
-import tenacity
-from requests.adapters import DEFAULT_POOLSIZE, HTTPAdapter
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from notify_client.errors import InvalidRequest, NotifyError, Unavailable, from_problem
 from notify_client.per_process import PerProcess
 from notify_client.request import to_json
 
+if TYPE_CHECKING:
+    import requests
+    import tenacity
+
 _T = TypeVar("_T")
-_BACKOFF: Final = tenacity.wait_random_exponential(multiplier=0.25, max=5)
 
 
 class Reply(NamedTuple):
@@ -39,19 +42,22 @@ class Transport:
         self.has_test_key = key.startswith("notify_test_")
         self._retry_for = retry_for
 
-        def authorize(request: requests.PreparedRequest) -> requests.PreparedRequest:
+        def authorize(request: "requests.PreparedRequest") -> "requests.PreparedRequest":
             request.headers["Authorization"] = f"Bearer {key}"
             return request
 
-        def open_session() -> requests.Session:
+        def open_session() -> "requests.Session":
+            import requests.adapters
+
+            size = self._connections or requests.adapters.DEFAULT_POOLSIZE
             session = requests.Session()
             # As a plain header, the key would be replaced by credentials from ~/.netrc.
             session.auth = authorize
             for scheme in ("http://", "https://"):
-                session.mount(scheme, HTTPAdapter(pool_maxsize=self._connections))
+                session.mount(scheme, requests.adapters.HTTPAdapter(pool_maxsize=size))
             return session
 
-        self._connections = DEFAULT_POOLSIZE
+        self._connections = 0
         self._session = PerProcess(open_session)
 
     def keep_connections(self, count: int) -> None:
@@ -63,6 +69,8 @@ class Transport:
 
     def retrying(self, call: Callable[[], _T]) -> _T:
         """Repeats a call that raises a retryable error, with exponential backoff and jitter."""
+        import tenacity
+
         return tenacity.Retrying(
             retry=tenacity.retry_if_exception(_may_pass_soon),
             wait=_delay,
@@ -95,6 +103,8 @@ class Transport:
 
         The reply has no JSON if the resource still has this ``etag``.
         """
+        import requests
+
         headers = {**(headers or {}), **({"Content-Type": "application/json"} if body else {})}
         if etag:
             headers["If-None-Match"] = etag
@@ -128,7 +138,7 @@ def all_items(fetch: Callable[[dict[str, Any]], Any], name: str) -> Iterator[Any
         yield from page[name]
 
 
-def _read(response: requests.Response) -> Reply:
+def _read(response: "requests.Response") -> Reply:
     status, header = response.status_code, response.headers.get("Retry-After", "")
     retry_after = float(header) if header.isdecimal() else 0.0
     changed_at = response.headers.get("Notify-Changed-At", "")
@@ -154,6 +164,9 @@ def _may_pass_soon(error: BaseException) -> bool:
     return isinstance(error, NotifyError) and error.retryable
 
 
-def _delay(state: tenacity.RetryCallState) -> float:
+def _delay(state: "tenacity.RetryCallState") -> float:
+    import tenacity
+
+    backoff = tenacity.wait_random_exponential(multiplier=0.25, max=5)
     error = state.outcome.exception() if state.outcome else None
-    return _BACKOFF(state) + (error.retry_after if isinstance(error, NotifyError) else 0.0)
+    return backoff(state) + (error.retry_after if isinstance(error, NotifyError) else 0.0)

@@ -11,6 +11,7 @@ from benching.scenarios import (
     archiving,
     broadcast,
     broadcast_status,
+    commands,
     console,
     content,
     cost,
@@ -36,6 +37,7 @@ from benching.scenarios import (
     signed_email,
     small_site,
     smtp,
+    starts,
     steady,
     storage,
     streams,
@@ -94,6 +96,10 @@ SCENARIOS: Final = (
     Scenario("recover", "Recovery", recovering.run, by_default=False),
     Scenario("recurring", "A schedule for each user", recurring.run, by_default=False),
     Scenario("sequences", "Sequences", sequences.run, by_default=False),
+    Scenario("starts", "Many starts of sequences", starts.run, by_default=False, own=starts.own),
+    Scenario(
+        "commands", "A large site's commands", commands.run, by_default=False, own=commands.own
+    ),
     Scenario("schedules", "Schedules", schedules.run, by_default=False),
     Scenario(
         "console", "Searches and the console", console.run, by_default=False, paired=console.run

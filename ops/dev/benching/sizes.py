@@ -58,6 +58,11 @@ class Sizes:
     """Schedules of the larger of two applications; the smaller has a hundredth of them."""
     sequences: int
     """Waiting sequences of the larger of two applications; the smaller has a hundredth of them."""
+    starts: int
+    """Sequences that one loop starts in batches."""
+    templates: int
+    rows: int
+    """Of the longer of two files; the shorter has a tenth of them."""
     schedules: int
     due: int
     ahead: int
@@ -96,6 +101,9 @@ SHORT: Final = Sizes(
     steady_seconds=1.0,
     recurring=100,
     sequences=100,
+    starts=100,
+    templates=10,
+    rows=200,
     schedules=100,
     due=20,
     ahead=8,
@@ -132,6 +140,9 @@ USUAL: Final = Sizes(
     steady_seconds=15.0,
     recurring=1_000_000,
     sequences=30_000,
+    starts=10_000,
+    templates=400,
+    rows=20_000,
     schedules=10_000,
     due=2_000,
     ahead=20,

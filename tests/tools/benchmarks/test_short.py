@@ -20,6 +20,7 @@ GROUPS = {
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "broadcasting": ("broadcast", "status", "events", "accounts"),
     "storing": ("schedules", "console", "inbox", "people", "sequences"),
+    "starting": ("starts", "commands"),
     "mailing": ("signed", "render", "recover", "recurring"),
     "settling": ("receipts", "archive", "scale", "smtp"),
     "sizes": ("memory", "storage", "growth", "streams"),
@@ -69,6 +70,9 @@ def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> N
         *("Worker", "Worker, signed HTML", "HTML and derived text", "Plain SMS", "One-step run"),
         *("No fallbacks", "Half fall back"),
         *["`notify up`"] * 5,
+        "Starting and acknowledging",
+        *["Few templates and rows"] * 7,
+        *["Many templates and rows"] * 4,
     ]
     assert done.stdout.count("Not compared") == sum(not (e.own or e.paired) for e in SCENARIOS)
 

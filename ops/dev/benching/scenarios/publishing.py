@@ -26,7 +26,7 @@ def run(stage: Stage) -> Findings:
         Contestant(name=name, run=partial(_publish, stage, environ, kind))
         for name, kind in {MANY: "many", ONE: "one", CELERY: "celery"}.items()
     ]
-    aims = Aim(of=MANY, to=CELERY), Aim(of=ONE, to=CELERY)
+    aims = tuple(Aim(of=e + end, to=CELERY + end) for end in ("", ": CPU") for e in (MANY, ONE))
     return Findings(runs=alternate(contestants, stage.sizes.rounds), aims=aims)
 
 

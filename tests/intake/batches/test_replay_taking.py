@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
+from notify.archive.dismissing import count_in_replays, dismiss
 from notify.batches import Batch
 from notify.batches.store import SENT, BatchStore, ReplayLetter, TakeResult
 from notify.errors import NotFound
@@ -95,3 +96,14 @@ def test_a_replay_without_letters_is_not_begun(batches: BatchStore) -> None:
     batches.begin(Batch(name="some"), (3, 7, 99))
     assert [each.dead_seq for each in batches.letters("some")] == [3, 7]
     assert batches.get("some").total == 2
+
+
+def test_a_dismissal_takes_a_letter_from_every_replay_unless_one_has_it(
+    batches: BatchStore,
+) -> None:
+    batches.take_letters([wish("a", 1)])
+    assert count_in_replays(batches, [1, 2]) == (1, 1)
+    assert dismiss(batches, [1, 2]) == 1
+    for name in "ab":
+        assert batches.take_letters([wish(name, 2)]) == {2: TakeResult(is_dismissed=True)}
+    assert batches.take_letters([wish("a", 1)])[1].before

@@ -159,6 +159,13 @@ class InboxStore(Database):
             chosen = (_ITEMS.person_key == key, among(connection, _ITEMS.id, ids), mark.is_(None))
             return connection.execute(update(INBOX_ITEMS).where(*chosen).values(values)).rowcount
 
+    def unarchive(self, key: str, ids: Collection[str]) -> int:
+        """Brings archived items back, as read ones. Returns how many have changed."""
+        with self.writing() as connection:
+            own = _ITEMS.person_key == key, among(connection, _ITEMS.id, ids)
+            chosen = update(INBOX_ITEMS).where(*own, _ITEMS.archived_at.is_not(None))
+            return connection.execute(chosen.values(archived_at=None)).rowcount
+
     def erase(self, key: str) -> int:
         """Deletes all items of a person, and returns their number."""
         with self.writing() as connection:

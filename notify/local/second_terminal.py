@@ -51,6 +51,7 @@ def write_instructions(
         f"  . {shlex.quote(str(directory.absolute() / 'env'))}\n"
         f"  notify find {text['recipient']}\n\n"
         f"The console: {console}\nWhat the sandbox receives: {console}sandbox"
+        f"\nThe API's reference: {application.url}/v1/docs"
         f"{_smtp_line(environ)}"
     )
 

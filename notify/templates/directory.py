@@ -63,6 +63,12 @@ class Templates:
         """Makes ``get`` return the version with these files. Raises ``ConfigError``."""
         self._loaded[name] = Template(self._directory / name, texts)
 
+    def with_template(self, template: Template) -> "Templates":
+        """Returns the same templates, except for the one of this name."""
+        other = Templates(self._directory)
+        other._loaded = self._loaded | {template.name: template}
+        return other
+
 
 class FollowedTemplates(Templates):
     """Follows edits, and keeps the last valid version of a template whose files are invalid.
@@ -154,6 +160,7 @@ def check_templates(directory: Path, templates: Templates | None = None) -> list
         except ConfigError as error:
             problems.extend(error.problems)
         else:
+            problems += [each for each in template.layout_problems() if each not in problems]
             problems.extend(f"{path}: {case}: {error}" for case, error in try_samples(template))
             problems.extend(f"{path / WORKFLOW}: {each}" for each in try_conditions(template))
     return problems

@@ -21,10 +21,10 @@ from jinja2.sandbox import ImmutableSandboxedEnvironment
 from notify.core.exact_json import ExactNumber, readable_json
 from notify.templates.filters import FILTERS, TESTS
 from notify.templates.formats import OPTIONS, FormatOptions
-from notify.templates.handlebars import handlebars_hint
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block
 from notify.templates.mentions import mark_mentions
 from notify.templates.positions import check_positions, filtered, verify_links
+from notify.templates.syntax_errors import MissingValue, describe_syntax_error
 from notify.templates.text_numbers import add
 from notify.templates.variables import NotGiven, check_printable
 
@@ -79,7 +79,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         self._files = _CheckedLoader()
         super().__init__(
             loader=self._files,
-            undefined=jinja2.StrictUndefined,
+            undefined=MissingValue,
             autoescape=lambda name: name is not None and name.endswith(".html"),
             finalize=_finalize,
             trim_blocks=True,
@@ -106,9 +106,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             variables = self.variables_of(tree)
             self._files.code[name] = self.compile(tree, name, name)
         except jinja2.TemplateSyntaxError as error:
-            problem = error.message or "is not a valid template"
-            problem += handlebars_hint(text, error.lineno)
-            return ParsedFile(problems=problems or [(error.lineno, problem)])
+            return ParsedFile(problems=problems or [describe_syntax_error(error, text)])
         except (*_VALUE_ERRORS, MemoryError, SyntaxError):
             return ParsedFile(problems=[(1, "is not a valid template")])
         lines = {node.name: node.lineno for node in reversed([*tree.find_all(nodes.Name)])}

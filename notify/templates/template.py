@@ -1,5 +1,6 @@
 """Loads and checks a template, and renders the content of notifications from it."""
 
+import copy
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -34,6 +35,7 @@ from notify.templates.environment import OutputTooLong, RenderingError, Template
 from notify.templates.finishing import finish
 from notify.templates.folder import DECLARATION, SHARED, WORKFLOW, folder_of, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
+from notify.templates.layouts import unused_parts
 from notify.templates.packing import pack, version_of
 from notify.templates.profiles import person_values, tenant_values
 from notify.templates.samples import person_for_preview, tenant_for_preview
@@ -274,9 +276,36 @@ class Template:
         """Yields the likely mistakes in its conditions and its files' comparisons."""
         yield from (f"{self._path / WORKFLOW}: {each}" for each in self.conditions.warnings())
         for name in sorted(self._texts.keys() - {DECLARATION, WORKFLOW}):
-            path = (self._path.parent if name.startswith(f"{SHARED}/") else self._path) / name
             lines = lines_ordering_quoted_numbers(self._environment.parse(self._texts[name]))
-            yield from (f"{path}:{line}: {QUOTED_NUMBER}" for line in lines)
+            yield from (f"{self._path_of(name)}:{line}: {QUOTED_NUMBER}" for line in lines)
+
+    def layout_problems(self) -> Iterator[ProblemAtLine]:
+        """Yields the blocks and texts that no layout shows. A template with some still loads."""
+        names = sorted(self._texts.keys() - {DECLARATION, WORKFLOW})
+        if not any("extends" in self._texts[name] for name in names):
+            return
+        trees = {name: self._environment.parse(self._texts[name]) for name in names}
+        for name, path in zip(names, map(self._path_of, names), strict=True):
+            for line, problem in unused_parts(name, trees):
+                yield _at_line(f"{path}:{line}: {problem}", path, line, problem)
+
+    def declaring(self, texts: Mapping[str, str]) -> "Template":
+        """Returns a copy with the variables and the workflow of a valid draft, to check what uses
+        it. The copy cannot render, because none of the draft's Jinja is compiled."""
+        other = copy.copy(self)
+        path = self._path / DECLARATION
+        other.variables = _read_toml(TemplateDeclaration, path, texts[DECLARATION]).variables
+        other._values = TypeAdapter(values_type(other.variables))
+        if WORKFLOW in texts:
+            other.workflow = _read_toml(Workflow, self._path / WORKFLOW, texts[WORKFLOW])
+        return other
+
+    def files_for(self, channel: str, language: str | None) -> Mapping[str, str]:
+        """The name of the file that each of a channel's fields is rendered from."""
+        return self._choose_files(channel, language)[0]
+
+    def _path_of(self, name: str) -> Path:
+        return (self._path.parent if name.startswith(f"{SHARED}/") else self._path) / name
 
     def read(self, texts: Mapping[str, str]) -> dict[str, Any]:
         """Parses values that come as text, from an option or a file. Unparsable ones stay text."""

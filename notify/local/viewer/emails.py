@@ -16,7 +16,7 @@ from notify.mail.parts import bytes_of, file_name, header_reader
 from notify.testing.sandbox import Received
 from notify.web.console.email_frames import framed_html
 
-_WEB_URL: Final = re.compile(r"https?://[^\s<>\"]*[^\s<>\".,;:!?)]", re.IGNORECASE)
+WEB_URL: Final = re.compile(r"https?://[^\s<>\"]*[^\s<>\".,;:!?)]", re.IGNORECASE)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,7 +40,7 @@ class OpenedEmail:
         found = _Anchors()
         with suppress(AssertionError):  # for a malformed declaration
             found.feed(self.html or "")
-        return [*dict.fromkeys([*found.urls, *_WEB_URL.findall(self.text or "")])]
+        return [*dict.fromkeys([*found.urls, *WEB_URL.findall(self.text or "")])]
 
     def framed_html(self) -> str:
         images = {each.content_id: (each.type, each.content) for each in self.files}
@@ -54,7 +54,7 @@ class _Anchors(HTMLParser):
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         url = (dict(attrs).get("href") or "").strip()
-        if tag == "a" and _WEB_URL.match(url):
+        if tag == "a" and WEB_URL.match(url):
             self.urls.append(url)
 
 

@@ -1,6 +1,7 @@
 """The newest requests that a running sandbox has received, each with a number for its URL."""
 
 import json
+import re
 import threading
 from collections import deque
 from dataclasses import dataclass
@@ -9,6 +10,7 @@ from functools import cached_property
 from typing import Any, Final
 
 from notify.errors import NotFound
+from notify.local.viewer.emails import WEB_URL
 from notify.testing.sandbox import Received, SandboxClient
 
 KEPT: Final = 1000
@@ -53,6 +55,11 @@ class ViewedMessage:
         return recipient.removeprefix("/hook/") if self.kind == "webhook" else recipient
 
     @property
+    def body_parts(self) -> list[str]:
+        """The body as text and links in turn, beginning with text."""
+        return re.split(f"({WEB_URL.pattern})", self.received.body, flags=WEB_URL.flags)
+
+    @property
     def summary(self) -> str:
         if self.reported and "text" in self.reported:
             return f"Reply: {self.reported['text']}"[:200]
@@ -83,8 +90,10 @@ class ArrivalFeed:
                 items, self._position = self.sandbox.page(self._position, None, 0.0)
                 if not items:
                     return [*reversed(self._kept)]
-                first = self._position - len(items) + 1
-                self._kept.extend(ViewedMessage(*each) for each in enumerate(items, first))
+                for each in items:
+                    # A page that was opened before a restart must not name another message.
+                    last = self._kept[-1].number if self._kept else 0
+                    self._kept.append(ViewedMessage(max(last + 1, int(each.at * 1e6)), each))
 
     def get(self, number: int) -> ViewedMessage:
         """Raises ``NotFound``."""

@@ -53,6 +53,10 @@ class PersonInbox:
         found = self._stores.inbox.runs_of(self._key, _possible_ids(ids), self._part)
         return self._mark(found, archive=archive)
 
+    def unarchive(self, ids: Iterable[str]) -> int:
+        found = self._stores.inbox.runs_of(self._key, _possible_ids(ids), self._part)
+        return self._announced(self._stores.inbox.unarchive(self._key, found)) if found else 0
+
     def delete(self, ids: Iterable[str]) -> int:
         wanted = _possible_ids(ids)
         note_deletion(self._stores, self._key, wanted)
@@ -139,6 +143,10 @@ class Inbox:
     def archive(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
         return self._of(person).mark(ids, archive=True)
+
+    def unarchive(self, person: str | int, ids: Iterable[str]) -> int:
+        """Brings archived items back, as read ones. Returns how many were moved."""
+        return self._of(person).unarchive(ids)
 
     def delete(self, person: str | int, ids: Iterable[str]) -> int:
         """Permanently deletes items, and returns how many of them the inbox had.

@@ -42,6 +42,7 @@ from notify.web.api.problems import answer_with_problems
 from notify.web.api.receipt_keys import ReceiptKeys
 from notify.web.preferences import acknowledging
 from notify.web.preferences import routes as preferences
+from notify.web.preferences.errors import error_page
 from notify.web.services import Services
 
 _DESCRIPTION: Final = """Sends SMS, WhatsApp, email, push, inbox items and webhooks, to
@@ -106,6 +107,6 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(docs.router)
     app.webhooks.include_router(callback_schema.router)
     app.add_middleware(RawPathRouting)
-    answer_with_problems(app)
+    answer_with_problems(app, error_page)
     complete_openapi(app)
     return app

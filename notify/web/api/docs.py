@@ -1,15 +1,17 @@
 """The OpenAPI document: as JSON, and as one page without scripts or other resources."""
 
 import json
+import re
 from collections.abc import Mapping
 from functools import cache
 from typing import Any, Final
 
 from fastapi import APIRouter, FastAPI, Request
-from fastapi.responses import HTMLResponse, JSONResponse
+from fastapi.responses import HTMLResponse, JSONResponse, RedirectResponse
 from jinja2 import Environment, PackageLoader
 from markupsafe import Markup
 
+from notify.config.types import is_loopback
 from notify.web.api.prefix import PREFIX_HEADER, path_prefix
 
 router = APIRouter(include_in_schema=False)
@@ -24,6 +26,8 @@ _LIMITS: Final = {
     "maxItems": "at most {} items",
     "maxProperties": "at most {} entries",
 }
+_HOST: Final = re.compile(r"[\w.:\[\]-]+", re.ASCII)
+_OWN_URL: Final = "https://notify.invalid"
 Schema = Mapping[str, Any]
 
 
@@ -36,7 +40,19 @@ def show_document(request: Request) -> JSONResponse:
 
 @router.get("/v1/docs")
 def show_reference(request: Request) -> HTMLResponse:
-    return HTMLResponse(_page(request.app), headers=_HEADERS)
+    """Only this machine reaches the API without the proxy that adds TLS."""
+    host = request.url.netloc if _HOST.fullmatch(request.url.netloc) else "HOST"
+    scheme = "http" if is_loopback(request.url.hostname or "") else "https"
+    page = _page(request.app).replace(_OWN_URL, f"{scheme}://{host}{path_prefix(request)}")
+    return HTMLResponse(page, headers=_HEADERS | {"Vary": PREFIX_HEADER})
+
+
+@router.get("/")
+@router.get("/docs")
+@router.get("/v1/docs/")
+def find_reference(request: Request) -> RedirectResponse:
+    """The location is relative, so that it works behind any proxy."""
+    return RedirectResponse("../docs" if request.scope["path"].startswith("/v1") else "v1/docs")
 
 
 @cache
@@ -55,9 +71,12 @@ def _page(app: FastAPI) -> str:
     sections: dict[str, list[Schema]] = {}
     for path, methods in (document["paths"] | document["webhooks"]).items():
         for method, operation in methods.items():
+            name = f"{method.upper()} {path}" if path in document["paths"] else path
+            first = re.split(r"\.(?:\s|$)", operation["description"])[0]
             listed = sections.setdefault(operation["tags"][0], [])
-            listed.append(operation | {"method": method.upper(), "path": path})
-    return environment.get_template("docs.html").render(document=document, sections=sections)
+            listed.append(operation | {"name": name, "brief": Markup(markdown.renderInline(first))})
+    page = environment.get_template("docs.html")
+    return page.render(document=document, sections=sections, url=_OWN_URL)
 
 
 def _alternatives(schema: Schema) -> list[Schema]:

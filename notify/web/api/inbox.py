@@ -8,7 +8,7 @@ import hashlib
 import json
 import time
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 from fastapi import APIRouter, Depends, Header, Query, Request, Response
 
@@ -48,6 +48,7 @@ _PREFLIGHT: Final = {
 _READ_PROBLEMS: Final = ("not-found", "misconfigured", "archive-unavailable")
 _CHANGE_PROBLEMS: Final = documented([*BODY_PROBLEMS, *_READ_PROBLEMS, "ledger-unavailable"])
 
+_Action = Literal["read", "archive", "unarchive"]
 _Query = Annotated[InboxQuery, Query()]
 _Tenant = Annotated[TenantId | None, Query(description="Marks and counts only its items.")]
 _KnownTags = Annotated[
@@ -84,8 +85,13 @@ def _listing(page: InboxPage, known_tags: str | None) -> Response:
     return Response(body, headers=headers, media_type="application/json")
 
 
-def _mark(inbox: PersonInbox, ids: Sequence[str] | None, *, archive: bool = False) -> InboxChange:
-    changed = inbox.mark_all_read() if ids is None else inbox.mark(ids, archive=archive)
+def _mark(inbox: PersonInbox, ids: Sequence[str] | None, action: _Action = "read") -> InboxChange:
+    if ids is None:
+        changed = inbox.mark_all_read()
+    elif action == "unarchive":
+        changed = inbox.unarchive(ids)
+    else:
+        changed = inbox.mark(ids, archive=action == "archive")
     return InboxChange(changed=changed, unread=inbox.unread_count())
 
 
@@ -149,7 +155,21 @@ def archive_inbox_items(
 ) -> InboxChange:
     """Marks items as read, and moves them to the archived list."""
     inbox = PersonInbox(services.stores, person_key(id), tenant, with_general)
-    return _mark_with_key(inbox, key, request.ids, archive=True)
+    return _mark_with_key(inbox, key, request.ids, "archive")
+
+
+@router.post("/unarchive", response_description="The items are back.", responses=_CHANGE_PROBLEMS)
+def unarchive_inbox_items(
+    id: PersonId,
+    request: ItemsToArchive,
+    key: PeopleKey,
+    services: ServicesDep,
+    tenant: _Tenant = None,
+    with_general: WithGeneral = False,
+) -> InboxChange:
+    """Brings archived items back into the inbox. They stay read."""
+    inbox = PersonInbox(services.stores, person_key(id), tenant, with_general)
+    return _mark_with_key(inbox, key, request.ids, "unarchive")
 
 
 @router.post("/delete", response_description="The items are deleted.", responses=_CHANGE_PROBLEMS)
@@ -167,13 +187,13 @@ def delete_inbox_items(
 
 
 def _mark_with_key(
-    inbox: PersonInbox, key: ApiKey, ids: list[str] | None, *, archive: bool = False
+    inbox: PersonInbox, key: ApiKey, ids: list[str] | None, action: _Action = "read"
 ) -> InboxChange:
     if key.test:
         return InboxChange(changed=0, unread=0 if key.isolated else inbox.unread_count())
     if ids is not None:  # as everywhere, an application may leave its own name out of an id
         ids = [*ids, *(id_from_text(key, each) for each in ids if each.isprintable())]
-    return _mark(inbox, ids, archive=archive)
+    return _mark(inbox, ids, action)
 
 
 # For a person's browser
@@ -243,11 +263,17 @@ def mark_own_inbox_read(request: ItemsToRead, inbox: _OwnInbox) -> InboxChange:
 
 @browser_router.post("/archive")
 def archive_own_items(request: ItemsToArchive, inbox: _OwnInbox) -> InboxChange:
-    return _mark(inbox, request.ids, archive=True)
+    return _mark(inbox, request.ids, "archive")
+
+
+@browser_router.post("/unarchive")
+def unarchive_own_items(request: ItemsToArchive, inbox: _OwnInbox) -> InboxChange:
+    return _mark(inbox, request.ids, "unarchive")
 
 
 @preflight_router.options("")
 @preflight_router.options("/read")
 @preflight_router.options("/archive")
+@preflight_router.options("/unarchive")
 async def allow_origin(request: Request) -> Response:
     return Response(status_code=204, headers=_PREFLIGHT | _cors_headers(request))

@@ -6,7 +6,7 @@ A problem names fields, and never quotes a value: the caller's logs must not fil
 import logging
 import math
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from html import escape
 from typing import Any, Final, NamedTuple
 
@@ -71,7 +71,7 @@ PROBLEM_TYPES: Final = {
     "not-found": ProblemType(
         404,
         "The resource was not found",
-        "Check the path against /v1/openapi.json. A key finds only its own application's"
+        "Check the path against /v1/docs. A key finds only its own application's"
         " notifications, and only until their records are purged.",
     ),
     "wrong-method": ProblemType(
@@ -286,8 +286,13 @@ def _allowed_methods(request: Request) -> list[str]:
     return sorted(methods | {"HEAD"} if "GET" in methods else methods)
 
 
-def answer_with_problems(app: FastAPI) -> None:
-    """Makes every error of the application a problem, FastAPI's own and unexpected ones too."""
+def answer_with_problems(
+    app: FastAPI, page: Callable[[Request, int], Response | None] = lambda request, status: None
+) -> None:
+    """Makes every error of the application a problem, FastAPI's own and unexpected ones too.
+
+    If ``page`` returns a response for the request and the status, that is sent instead.
+    """
 
     async def respond(request: Request, error: Exception) -> Response:
         problem = problem_of(error, request)
@@ -299,6 +304,9 @@ def answer_with_problems(app: FastAPI) -> None:
             headers["Allow"] = ", ".join(_allowed_methods(request))
         if problem.retryable:
             headers["Retry-After"] = str(math.ceil(getattr(error, "retry_after", RETRY_AFTER)))
+        if shown := page(request, problem.status):
+            shown.headers.update(headers | dict(shown.headers))
+            return shown
         body = problem.model_dump_json(exclude_none=True)
         return Response(body, problem.status, headers, PROBLEM_JSON)
 

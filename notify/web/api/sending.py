@@ -112,8 +112,9 @@ def given_id(id: str | None, request: Request) -> str | None:
 
 
 async def send_notification(new: NewNotification, request: Request) -> Response:
-    """Returns once RabbitMQ has confirmed it or, with `send_at`, Redis has stored it.
+    """Sends one notification.
 
+    It returns once RabbitMQ has confirmed it or, with `send_at`, Redis has stored it.
     Give an id, and retry the request after a timeout or a retryable problem: it is delivered once.
     """
     if (id := given_id(new.id, request)) and id != new.id:

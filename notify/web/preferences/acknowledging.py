@@ -63,7 +63,10 @@ def _respond(request: Request, services: Services, link: StepLink) -> Response |
     if is_pressed:
         with suppress(SequenceCancelled):
             acknowledge(plan, stores, schedules, how=AcknowledgedBy.LINK, step=step.name)
-            notice = notice or "acknowledged"
+            # The second tap of a double tap gets the thanks too.
+            first = plan.acknowledged
+            if not first or (first.how, first.step) == (AcknowledgedBy.LINK, step.name):
+                notice = "acknowledged"
         plan = stores.sequences.get_by_key(link.sequence_key) or plan
     if is_cancelled(plan, stores, schedules):
         status = 409 if is_pressed else 200

@@ -59,7 +59,6 @@ export class InboxClient {
   // Counts what makes a response on its way useless: another view, or another URL function.
   #generation = 0;
   #outdated = false;
-  #replaced = false;
   /** @type {Promise<string> | undefined} */ #url;
   /** @type {Promise<void> | undefined} */ #fetching;
   /** @type {InboxEvents | undefined} */ #events;
@@ -117,14 +116,14 @@ export class InboxClient {
   }
 
   /**
-   * Asks for a new URL at once. Call it when the signed-in person or their tenant has changed.
+   * Forgets the items, and asks for a new URL. Call it when the signed-in person or their tenant has changed.
    * @param {GetUrl} [getUrl]
    */
   reload(getUrl = this.#getUrl) {
     this.#getUrl = getUrl;
     this.#url = undefined;
-    this.#replaced = true;
     this.#generation++;
+    this.#update({ ...EMPTY, unread: 0 });
     return this.refresh();
   }
 
@@ -159,6 +158,11 @@ export class InboxClient {
   /** @param {string | readonly string[]} ids */
   archive(ids) {
     return this.#change("/archive", inParts(ids));
+  }
+
+  /** @param {string | readonly string[]} ids */
+  unarchive(ids) {
+    return this.#change("/unarchive", inParts(ids));
   }
 
   #start() {
@@ -202,7 +206,7 @@ export class InboxClient {
     const retry = RETRY_MS * 2 ** (this.#failures - 1) * (1 + Math.random());
     this.#timer = setTimeout(
       () => {
-        const current = this.#events?.live && !this.#failures && Date.now() - this.#fetchedAt < STALE_MS;
+        const current = this.#events?.live && !this.#state.error && Date.now() - this.#fetchedAt < STALE_MS;
         if (current || document.hidden) this.#pollLater();
         else this.refresh();
       },
@@ -220,11 +224,8 @@ export class InboxClient {
       if (generation !== this.#generation) continue;
       this.#failures = found.error ? this.#failures + 1 : 0;
       this.#fetchedAt = Date.now();
-      // After a reload, the items may be those of somebody who has signed out.
-      const forgotten = found.error && this.#replaced ? { ...EMPTY, unread: 0 } : {};
-      this.#replaced = false;
       this.#follow();
-      this.#update({ ...forgotten, ...found, loading: false });
+      this.#update({ ...found, loading: false });
     }
     this.#fetching = undefined;
     this.#pollLater();
@@ -288,6 +289,8 @@ export class InboxClient {
       const url = (this.#url ??= this.#newUrl());
       const forget = () => this.#url === url && (this.#url = undefined);
       const address = await url.catch((error) => {
+        // The person may have signed out.
+        if (this.#url === url) this.#update({ ...EMPTY, unread: 0, loading: false, error });
         forget();
         throw error;
       });

@@ -12,7 +12,6 @@ const LONGEST_WAIT_MS = 30_000;
 const STREAMS_PER_BROWSER = 3;
 
 /**
- * Resolves after a time, or as soon as the signal aborts.
  * @param {number} ms
  * @param {AbortSignal} signal
  * @returns {Promise<void>}

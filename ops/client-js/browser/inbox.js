@@ -1,6 +1,4 @@
-// <notify-inbox>: a bell with the unread count, and a panel with a person's inbox.
-//
-// It parses no markup and has no inline style, so it runs under a strict Content Security Policy.
+// <notify-inbox>: a person's inbox behind a bell. It runs under a strict Content Security Policy.
 
 import { InboxClient } from "./inbox-client.js";
 import { STYLE } from "./inbox-style.js";
@@ -17,6 +15,7 @@ const TEXTS = {
   markAllRead: "Mark all as read",
   markRead: "Mark as read",
   archive: "Archive",
+  unarchive: "Move back to the inbox",
   more: "Show more",
   loading: "Loading…",
   empty: "No notifications yet",
@@ -27,21 +26,20 @@ const TEXTS = {
   retry: "Try again",
   preferences: "Notification settings",
 };
-// A translation needs `preferences` only if the inbox links to the preference page.
-/** @typedef {Omit<typeof TEXTS, "preferences"> & {preferences?: string}} InboxTexts */
+/** @typedef {Omit<typeof TEXTS, "preferences" | "unarchive"> & {preferences?: string, unarchive?: string}} InboxTexts */
 /** @typedef {{element: HTMLElement, sizes: ResizeObserver, update: (item: InboxItem, language?: string) => void}} Row */
 
 const ICONS = {
   bell: "M6 9a6 6 0 0 1 12 0c0 5 1 6.5 2.5 8h-17C5 15.5 6 14 6 9M10 20.5a2.6 2.6 0 0 0 4 0",
   check: "m5 12.5 4.5 4.5L19 7.5",
   archive: "M3.5 4.5h17v4h-17zM5 8.5v11h14v-11M10 12.5h4",
+  unarchive: "M3.5 4.5h17v4h-17zM5 8.5v11h14v-11M12 17v-5l-2 2m2-2 2 2",
 };
 /** @type {InboxView[]} */
 const VIEWS = ["all", "unread", "archived"];
 /** @type {[Intl.RelativeTimeFormatUnit, number][]} */
 const UNITS = [["day", 86_400], ["hour", 3600], ["minute", 60]];
 const GAP = 8;
-// With fewer pixels than this, the panel would show little more than its header.
 const MIN_ROOM = 280;
 /** @type {CSSStyleSheet | undefined} */
 let sheet;
@@ -74,7 +72,7 @@ function icon(name) {
 }
 
 /**
- * A screen reader may announce each change, so an equal text is not set again.
+ * A screen reader may announce each change.
  * @param {Node} node
  * @param {string} text
  */
@@ -135,6 +133,8 @@ export class NotifyInbox extends Base {
     this.#preferences,
   );
   #texts = TEXTS;
+  #reported = "";
+  #reloading = false;
   /** @type {Map<string, Row>} */ #rows = new Map();
   /** @type {GetUrl | undefined} */ #getUrl;
   /** @type {InboxClient | undefined} */ #client;
@@ -151,7 +151,6 @@ export class NotifyInbox extends Base {
     this.#problem.role = "alert";
     this.#badge.ariaHidden = "true";
     this.#panel.tabIndex = -1;
-    // Archived items without links have nothing else that the keyboard could scroll to.
     this.#content.tabIndex = 0;
     this.#content.role = "group";
     this.#bell.ariaHasPopup = "dialog";
@@ -171,6 +170,14 @@ export class NotifyInbox extends Base {
       const next = /** @type {Node | null} */ (/** @type {FocusEvent} */ (event).relatedTarget);
       if (next && !this.#root.contains(next)) this.open = false;
     });
+    // The second click of a double click may hit the next item.
+    let last = { timeStamp: 0, x: 0, y: 0 };
+    this.#list.addEventListener("click", (event) => {
+      const isNew = event.timeStamp - last.timeStamp > 600 || Math.hypot(event.x - last.x, event.y - last.y) > 12;
+      if (isNew || !event.detail) return void (last = event);
+      event.preventDefault();
+      event.stopPropagation();
+    }, true);
     this.#markAll.onclick = () => this.#client?.state.unread && this.#change((client) => client.markAllRead());
     this.#preferences.onclick = () => void (this.open = false);
     this.#more.onclick = () => this.#client?.loadMore();
@@ -246,6 +253,7 @@ export class NotifyInbox extends Base {
   #disconnect() {
     this.#unsubscribe?.();
     this.#client = this.#unsubscribe = this.#failedChange = undefined;
+    this.#reported = "";
   }
 
   #connect() {
@@ -256,12 +264,18 @@ export class NotifyInbox extends Base {
       this.#disconnect();
     } else if (this.#client) {
       this.#failedChange = undefined;
+      this.#reloading = true;
       this.#client.reload(getUrl);
+      this.#reloading = false;
     } else {
       this.#client = this.#newClient(getUrl);
       this.#unsubscribe = this.#client.subscribe((state) => {
         this.#render();
         if (state.error) console.warn(`<notify-inbox>: ${state.error.message}`);
+        // A page that sets a new function on each event must not loop.
+        const text = JSON.stringify([state, state.error?.message]);
+        if (this.#reloading || text === this.#reported) return;
+        this.#reported = text;
         this.#emit("notify-change", state);
       });
     }
@@ -306,8 +320,7 @@ export class NotifyInbox extends Base {
     else if (!this.#panel.contains(this.#root.activeElement)) this.#panel.focus({ preventScroll: true });
   }
 
-  // Puts the panel below the bell, or above it if there is much more room, and within the window.
-  // If neither side has room, it takes the window's height, beside the bell where possible.
+  // Puts the panel below the bell, or above or beside it if there is no room.
   #place() {
     if (!this.open) return;
     const bell = this.#bell.getBoundingClientRect();
@@ -356,7 +369,7 @@ export class NotifyInbox extends Base {
     if (!this.#connected) return;
     const texts = this.#texts;
     const language = this.#language();
-    const { items = [], unread = 0, view = "all", loading = true, hasMore, error } = this.#client?.state ?? {};
+    const { items = [], unread = 0, view = "all", loading = this.#getUrl !== null, hasMore, error } = this.#client?.state ?? {};
     const focused = this.#root.activeElement;
     const position = [...this.#list.children].findIndex((row) => row.contains(focused));
 
@@ -442,9 +455,10 @@ export class NotifyInbox extends Base {
     dot.role = "img";
     const read = make("button", "mark-read", icon("check"));
     const archive = make("button", "archive", icon("archive"));
+    const unarchive = make("button", "unarchive", icon("unarchive"));
     const expand = make("button", "expand action");
     expand.hidden = true;
-    // Only the layout knows whether a text is cut off, and a closed panel has none.
+    // Only the layout knows whether a text is cut off.
     const sizes = new ResizeObserver(() => requestAnimationFrame(() => {
       expand.hidden = !lines.some((line) => line.scrollHeight > line.clientHeight + 4);
     }));
@@ -454,10 +468,11 @@ export class NotifyInbox extends Base {
       expand.hidden = true;
       if (!focusWithin(element)) this.#content.focus();
     };
-    for (const button of [expand, read, archive]) button.setAttribute("aria-describedby", first.id);
+    for (const button of [expand, read, archive, unarchive]) button.setAttribute("aria-describedby", first.id);
     const markRead = () => item.read_at || this.#change((client) => client.markRead(item.id));
     read.onclick = markRead;
     archive.onclick = () => this.#change((client) => client.archive(item.id));
+    unarchive.onclick = () => this.#change((client) => client.unarchive(item.id));
     if (linked) {
       first.setAttribute("href", `${item.link}`);
       first.onauxclick = (event) => void (event.button === 1 && markRead());
@@ -469,7 +484,7 @@ export class NotifyInbox extends Base {
         this.open = false;
       };
     }
-    const element = make("li", "item short", dot, make("div", "text", ...lines, expand, time), make("div", "buttons", read, archive));
+    const element = make("li", "item short", dot, make("div", "text", ...lines, expand, time), make("div", "buttons", read, archive, unarchive));
     return {
       element,
       sizes,
@@ -480,6 +495,8 @@ export class NotifyInbox extends Base {
         write(expand, this.#texts.more);
         dot.hidden = read.hidden = !!item.read_at;
         archive.hidden = !!item.archived_at;
+        unarchive.hidden = !item.archived_at;
+        unarchive.title = unarchive.ariaLabel = this.#texts.unarchive;
         dot.ariaLabel = this.#texts.unread;
         read.title = read.ariaLabel = this.#texts.markRead;
         archive.title = archive.ariaLabel = this.#texts.archive;

@@ -53,6 +53,11 @@ export class Inbox {
     return this.#changeEach(person, "archive", ids);
   }
 
+  /** Brings archived items back, as read ones. Returns how many were moved. */
+  async unarchive(person: Id, ids: Iterable<string>): Promise<number> {
+    return this.#changeEach(person, "unarchive", ids);
+  }
+
   /** Deletes items that this application has sent, and returns how many the inbox had. */
   async delete(person: Id, ids: Iterable<string>): Promise<number> {
     return this.#changeEach(person, "delete", ids);

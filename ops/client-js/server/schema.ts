@@ -26,8 +26,9 @@ export interface paths {
         put?: never;
         /**
          * Send Notification
-         * @description Returns once RabbitMQ has confirmed it or, with `send_at`, Redis has stored it.
+         * @description Sends one notification.
          *
+         *     It returns once RabbitMQ has confirmed it or, with `send_at`, Redis has stored it.
          *     Give an id, and retry the request after a timeout or a retryable problem: it is delivered once.
          */
         post: operations["send_notification"];
@@ -1129,6 +1130,26 @@ export interface paths {
          * @description Marks items as read, and moves them to the archived list.
          */
         post: operations["archive_inbox_items"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/people/{id}/inbox/unarchive": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Unarchive Inbox Items
+         * @description Brings archived items back into the inbox. They stay read.
+         */
+        post: operations["unarchive_inbox_items"];
         delete?: never;
         options?: never;
         head?: never;
@@ -11947,6 +11968,119 @@ export interface operations {
         };
         responses: {
             /** @description The items are archived. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["InboxChange"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    unarchive_inbox_items: {
+        parameters: {
+            query?: {
+                /** @description Marks and counts only its items. */
+                tenant?: string | null;
+                /** @description With `tenant`: the inbox also has the items without a tenant. */
+                with_general?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ItemsToArchive"];
+            };
+        };
+        responses: {
+            /** @description The items are back. */
             200: {
                 headers: {
                     [name: string]: unknown;

@@ -71,6 +71,7 @@ class AsyncInbox(_Threaded[Inbox]):
     mark_read = _awaited(Inbox.mark_read)
     mark_all_read = _awaited(Inbox.mark_all_read)
     archive = _awaited(Inbox.archive)
+    unarchive = _awaited(Inbox.unarchive)
     delete = _awaited(Inbox.delete)
     url = _awaited(Inbox.url)
 

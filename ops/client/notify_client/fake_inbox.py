@@ -53,13 +53,14 @@ class FakeInbox:
     ) -> dict[str, int]:
         mark, now = "read_at" if action == "read" else "archived_at", datetime.now(UTC).isoformat()
         ids = {*map(self._full_id, content.get("ids", ()))}
+        is_undoing = action == "unarchive"
         changed = [
             each
             for each in self._part(person, query)
-            if not each[mark] and (content.get("all") or each["id"] in ids)
+            if bool(each[mark]) == is_undoing and (content.get("all") or each["id"] in ids)
         ]
         for each in changed:
-            each.update({"read_at": each["read_at"] or now, mark: now})
+            each.update({"read_at": each["read_at"] or now, mark: None if is_undoing else now})
         return {"changed": len(changed)}
 
     def delete(self, person: str, ids: Iterable[str]) -> dict[str, int]:

@@ -120,6 +120,10 @@ class Inbox:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
         return self._mark_each(person, "archive", ids)
 
+    def unarchive(self, person: str | int | UUID, ids: Iterable[str]) -> int:
+        """Brings archived items back, as read ones. Returns how many were moved."""
+        return self._mark_each(person, "unarchive", ids)
+
     def delete(self, person: str | int | UUID, ids: Iterable[str]) -> int:
         """Deletes items that this application has sent, and returns how many the inbox had.
 

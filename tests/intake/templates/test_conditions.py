@@ -124,7 +124,7 @@ def test_a_condition_is_true_or_false_or_an_error(tmp_path, condition, expected)
         *((step_if(f"person.name {e} none"), "no value is none") for e in ("!=", "is not")),
         (step_if("code.lower()"), "cannot call a function"),
         (step_if("code|safe"), "unknown filter"),
-        (step_if("code = 'a'"), "steps.1.if: expected token"),
+        (step_if("code = 'a'"), "steps.1.if: the expression should end before '='"),
         (step_if("code == 1"), "steps.1.if: with the samples, text cannot be compared"),
         (step_if("code or " * 70 + "code"), "at most 500 characters"),
         *((step_if(e), "must be an expression") for e in (" ", True, "{{ code }}", "1 %}{% else")),

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.errors import InvalidNotification
+from notify.templates import check_templates
 from tests.support.intake.folders import load, problems
 
 # Known ways out of Jinja2's sandbox, and what would let a value be more than text, or huge.
@@ -211,6 +212,54 @@ def test_a_handlebars_tag_gets_its_jinja_form(tmp_path: Path, text: str, form: s
     (found,) = problems(tmp_path, {"subject.txt": "Hi", "text.txt": f"Hi\n{text}"})
     assert found.startswith("one/text.txt:2: ") and form in found
     assert ("Handlebars" in found) == bool(form)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("<b>{{ who </b>\n{{ who }}", "{{ is not closed; end it with }}"),
+        ("{{ who }\n\nBye", "{{ is not closed; end it with }}"),
+        ("{% if who }}x{% endif %}", "{% is not closed; end it with %}"),
+        ("{{ first name }}", "the expression should end before 'name'; a name has no spaces"),
+        ("{# {{ x #}{{ '{{' }}{{ who| }}", "something is missing at the end of the expression"),
+        ("{{ }}", "something is missing at the end of the expression"),
+        ("{{ who? }}", "'?' cannot stand at this place of an expression"),
+        ("{{ who|default(“x”) }}", 'write the straight quote " instead of “'),
+        ('{{ who|default("x) }}', "a quote is never closed"),
+        ("{% if who %}x", "a {% if %} is never closed; add {% endif %}"),
+        ("{% if who %}x{% endfor %}", "{% endfor %} is unknown here; the open {% if %} ends with"),
+    ],
+)
+def test_a_syntax_error_is_worded_for_an_author(tmp_path: Path, text: str, expected: str) -> None:
+    (found,) = problems(tmp_path, {"subject.txt": "Hi", "text.txt": f"Hi\n{text}"})
+    assert found.startswith(f"one/text.txt:2: {expected}")
+
+
+@pytest.mark.parametrize(
+    ("html", "expected"),
+    [
+        ("{% block contnet %}x{% endblock %}", "2: _shared/b.html has no block 'contnet'; it has"),
+        ("{% block content %}x{% endblock %}\n\n Bye", "4: this text is never shown"),
+        ("{% if who %}{{ who }}{% endif %}", "2: this text is never shown"),
+        ("{% block content %}{% block own %}x{% endblock %}{% endblock %}\n{# y #}\n", None),
+        ("{% set a %}x{% endset %}{% block title %}y{% endblock %}", None),
+        ("{% macro m() %}x{% endmacro %}{% block content %}y{% endblock %}", None),
+        ("{% block a %}x{% endblock %}{% block content %}{{ self.a() }}{% endblock %}", None),
+    ],
+)
+def test_what_a_layout_would_drop_fails_the_check_but_still_loads(
+    tmp_path: Path, html: str, expected: str | None
+) -> None:
+    files = {
+        "subject.txt": "Hi",
+        "html.html": f"{{% extends '_shared/b.html' %}}\n{html}",
+        "_shared/a.html": "{% block title %}{% endblock %}{% block body %}{% endblock %}",
+        "_shared/b.html": "{% extends '_shared/a.html' %}"
+        "{% block body %}<p>{% block content %}{% endblock %}</p>{% endblock %}",
+    }
+    found = [*load(tmp_path, files).layout_problems()]
+    assert check_templates(tmp_path) == found
+    assert [f"one/html.html:{expected}" in each for each in found] == [True] * bool(expected)
 
 
 def test_markup_of_a_macro_does_not_end_an_attribute(tmp_path: Path) -> None:

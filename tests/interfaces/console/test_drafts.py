@@ -24,7 +24,7 @@ from tests.support.deployment import PROVIDERS, ROOT, Deployment
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 from tests.support.web.browser import watched_page
-from tests.support.web.page_checks import check_page
+from tests.support.web.page_checks import PHONE, check_page
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 GREETING = "Welcome to {{ company }}, {{ name }}! {{ start }}"
@@ -116,14 +116,81 @@ def test_the_welcome_email_is_changed_corrected_saved_and_sent(site, page, http,
     assert email.recipient == "ada@example.com"
     assert "Not saved, Zoë" in http.get("/sandbox").text
 
-    file.write_text(shipped)
+    (templates / "welcome/subject.txt").write_text("By a colleague")
     page.get_by_role("button", name="Save").click()
-    expect(status).to_contain_text("Nothing was saved, because html.html changed")
+    expect(status).to_contain_text("Nothing was saved, because subject.txt changed")
     assert "Not saved" not in (templates / "welcome/subject.txt").read_text()
     assert [each[0] for each in actions(site, "welcome")] == ["template save", "template test"]
     with page.expect_download() as download:
         page.get_by_role("button", name="Download patch").click()
     assert "\n+Not saved, {{ name }}\n" in Path(download.value.path()).read_text()
+
+
+def test_save_refuses_what_could_not_be_sent_and_says_so_in_full(page, templates):
+    page.goto("/templates/welcome")
+    status, before = page.locator("#draft-status"), (templates / "welcome/html.html").read_text()
+    html = page.get_by_label("html.html", exact=True)
+    html.fill(before.replace("block content", "block contnet"))
+    expect(status).to_contain_text("has no block 'contnet'; it has content, title")
+    expect(page.locator(".wrong")).to_contain_text("contnet")
+    html.fill(before)
+    page.get_by_label("sms.txt", exact=True).fill(GREETING + "x" * 3000)
+    page.get_by_role("button", name="Save").click()
+    expect(status).to_contain_text(re.compile(r"sms.txt: with the samples, .* needs 2\d segments"))
+    assert "Begin here" in (templates / "welcome/sms.txt").read_text()
+    html.fill(before.replace("{{ name }}", "{{ first name }}") + "{# more #}")
+    page.get_by_label("sms.txt", exact=True).fill(GREETING + " {{ name ")
+    expect(status.get_by_role("link")).to_have_count(2)
+    check_page(page, "draft-problems")
+    page.set_viewport_size(PHONE)
+    assert status.evaluate("e => e.scrollHeight <= e.clientHeight")
+
+
+def test_a_draft_must_not_break_a_sequence_or_a_schedule(site, http, templates):
+    config = site.settings.directory
+    for folder in ("sequences", "schedules"):
+        (config / folder).mkdir(exist_ok=True)
+    (config / "sequences/asking.toml").write_text('[[steps]]\nname = "ask"\nworkflow = "login"\n')
+    (config / "schedules/daily.toml").write_text(
+        '[daily]\ncron = "0 9 * * *"\nchannel = "sms"\nrecipient = "+491701234567"\n'
+        'template = "login"\nvariables = { code = "123456" }\n'
+    )
+    texts = {
+        "template.toml": (templates / "login/template.toml").read_text()
+        + '[variables.acknowledge_url]\ntype = "line"\nsample = "x"\n',
+        "sms.txt": "{{ code }} {{ acknowledge_url }}",
+    }
+    found = [each["text"] for each in post(http, templates, "save", texts, "login")["problems"]]
+    assert "this would break sequences/asking.toml: step ask: acknowledge_url" in found[0]
+    assert "this would break the schedule daily: variables.acknowledge_url" in found[-1]
+    for folder in ("sequences", "schedules"):
+        shutil.rmtree(config / folder)
+
+
+def test_nothing_typed_is_lost_or_called_saved_and_colleagues_can_share_a_template(page, templates):
+    page.goto("/templates/welcome")
+    status, subject = page.locator("#draft-status"), page.get_by_label("subject.txt", exact=True)
+    subject.fill("First")
+    (templates / "welcome/sms.txt").write_text(GREETING)
+    held = []
+    page.route("**/draft/save", lambda route: held.append(route))
+    with page.expect_request("**/draft/save"):
+        page.get_by_role("button", name="Save").click()
+    subject.fill("First, and more")
+    held[0].continue_()
+    expect(status).to_contain_text("Saved subject.txt. What you have typed since is not saved yet.")
+    expect(page.get_by_label("sms.txt", exact=True)).to_have_value(GREETING)
+    assert (templates / "welcome/subject.txt").read_text() == "First"
+    assert (templates / "welcome/sms.txt").read_text() == GREETING
+
+    form = page.locator(".in-use form")
+    for recipient, result in (("nobody", "The recipient"), ("bo@example.com", "was queued")):
+        form.get_by_label("Recipient").fill(recipient)
+        form.get_by_label("Channel").select_option("email")
+        form.get_by_role("button", name="Send the test").click()
+        expect(form.locator(".notice")).to_contain_text(result)
+    expect(subject).to_have_value("First, and more")
+    check_page(page, "draft-tested")
 
 
 def test_a_translation_is_edited_without_losing_the_draft(browser, site, templates):
@@ -186,6 +253,7 @@ def test_a_drafts_process_has_no_secrets_and_is_replaced_if_it_dies(site, http, 
         ("sms.txt", "{% include '_shared/none.txt' %}", 2, "have no file _shared/none.txt"),
         ("sms.txt", "{{ trial_ends }}", 2, "with the required samples"),
         ("sms.txt", "\0", 2, "invalid character U+0000"),
+        ("sms.txt", "{{ steps[0].titel }}", 2, "no field 'titel'; available: title, "),
         ("template.toml", "", 1, "is not valid TOML"),
     ],
     ids=lambda value: str(value)[:20],

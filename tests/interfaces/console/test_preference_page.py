@@ -155,6 +155,24 @@ def test_unsubscribing_saves_the_other_changes_and_enter_only_saves(plain_page, 
     assert chosen(people, key) == expected
 
 
+def test_a_damaged_link_gets_a_page_and_only_the_inboxs_script_gets_json(browser, site, url):
+    with browser.new_context() as context:
+        page = context.new_page()
+        for link in (
+            f"{url}/",
+            f"{url}/acknow",
+            f"{url}/acknowledge.",
+            f"{url}/inbox",
+            url[: url.index("/p/") + 2],
+        ):
+            assert page.goto(link).status == 404
+            expect(page.get_by_role("main")).to_contain_text("This link is not valid")
+        page.goto(f"{url}/acknow")
+        check_page(page, "damaged-link")
+    for other in (f"{url}/inbox", f"{site.api_url}/v1/nothing", f"{site.api_url}/people"):
+        assert httpx.get(other, timeout=30).json()["type"] == "/problems/not-found"
+
+
 def test_each_state_is_accessible_and_fits_a_phone(browser, site, url):
     with watched_page(browser, site.api_url, locale="de-AT") as page:
         page.goto(url)

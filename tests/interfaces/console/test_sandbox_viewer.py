@@ -10,13 +10,16 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
+import requests
 from playwright.sync_api import expect
 
 from notify import Attachment, Notification, load_settings
+from notify.errors import NotFound
 from notify.intake import SendRequest, build
 from notify.local.application import enter_urls
+from notify.local.viewer.feed import ArrivalFeed
 from notify.stores import Stores
-from notify.testing.sandbox import Answer, Sandbox
+from notify.testing.sandbox import Answer, Sandbox, SandboxClient
 from notify.testing.sandbox.push import example_device
 from tests.support.deployment import PROVIDERS, ROOT, Deployment, sms
 from tests.support.link_settings import links_environ
@@ -191,6 +194,30 @@ def test_a_reply_goes_to_the_tenant_whose_message_is_open(site, page, channel, n
     site.cli("suppression", "remove", channel, number)
     page.goto("/tenants/1")
     check_page(page, "tenant-accounts")
+
+
+def test_a_link_in_an_sms_can_be_opened(site, page):
+    text = sms(f"{HOSTILE} Confirm: https://example.com/p/a.b/acknowledge. Thanks")
+    bubble = arrives(site, page, text).locator(".bubble")
+    expect(bubble).to_have_text(text.body)
+    link = bubble.get_by_role("link")
+    expect(link).to_have_attribute("href", "https://example.com/p/a.b/acknowledge")
+    page.get_by_role("link", name="Confirm: https").click()
+    check_page(page, "sandbox-link")
+
+
+def test_a_message_from_before_a_restart_is_not_taken_for_a_new_one():
+    numbers = []
+    for recipient in ("+491701230105", "+491701230999"):
+        with Sandbox() as sandbox:
+            body = {"to": recipient, "text": "Hi", "id": "n-1"}
+            assert requests.post(f"{sandbox.http_url}/sms", json=body, timeout=30).ok
+            feed = ArrivalFeed(SandboxClient(sandbox.http_url))
+            numbers += [each.number for each in feed.newest_first()]
+            assert feed.get(numbers[-1]).recipient == recipient
+            if len(numbers) == 2:
+                with pytest.raises(NotFound):
+                    feed.get(numbers[0])
 
 
 def test_a_push_and_a_signed_webhook(site, page):

@@ -337,6 +337,8 @@ const cases: Record<string, () => Promise<void>> = {
 
     await client.putPerson(person, { language: "en" });
     assert.equal((await client.updatePerson(person, { zone: "Europe/Berlin" })).language, "en");
+    assert.deepEqual((await client.usage({ month: "last", per: ["tenant", "day"] })).rows, []);
+    assert.deepEqual(await all(client.notifications({ clicked: true })), []);
     assert.ok((await client.categories()).some((each) => each.name === "orders"));
     await client.setPreferences(person, { orders: { email: false } }, { tenant });
     const email = async (options = {}) =>
@@ -457,6 +459,7 @@ const cases: Record<string, () => Promise<void>> = {
     assert.equal(await inbox.poll(person, page.etag, { limit: 3 }), null);
     assert.equal(await inbox.markRead(person, [...Array.from({ length: 150 }, unique), "item-a"]), 1);
     assert.equal((await inbox.poll(person, page.etag, { limit: 3 }))?.unread, 3);
+    assert.deepEqual([await inbox.archive(person, "item-a"), await inbox.unarchive(person, "item-a")], [1, 1]);
     assert.deepEqual([await inbox.archive(person, "item-a"), await inbox.delete(person, ["item-b"])], [1, 1]);
     await client.cancel("item-c", { withdraw: true });
     assert.equal((await (await fetch(await inbox.url(person))).json()).unread, 1);

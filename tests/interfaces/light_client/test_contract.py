@@ -407,6 +407,14 @@ def test_the_fake_reports_a_click_as_notify_does():
     assert (status.state, status.clicked_at) == ("queued", event.at)
 
 
+def test_an_archived_item_comes_back_as_a_read_one(client, id):
+    item, inbox = client.send("inbox", id, body="Hello").id, client.inbox
+    eventually(lambda: inbox.unread_count(id), "the item")
+    assert (inbox.unarchive(id, [item]), inbox.archive(id, [item])) == (0, 1)
+    assert [inbox.unarchive(each, [item]) for each in ("other", id, id)] == [0, 1, 0]
+    assert ([each.id for each in inbox.list(id).items], inbox.unread_count(id)) == ([item], 0)
+
+
 def test_scheduled_notifications_are_listed_soonest_first(client):
     labels, tomorrow = {"run": uuid4().hex}, datetime.now(UTC) + timedelta(days=1)
     times = [tomorrow.replace(microsecond=0) + timedelta(hours=hours) for hours in (2, 0, 1)]

@@ -49,7 +49,7 @@ ROUTES = {
         "POST DELETE people/x/devices",
         "POST people/x/links",
         "GET people/x/inbox",
-        *(f"POST people/x/inbox/{action}" for action in ("read", "archive", "delete")),
+        *(f"POST people/x/inbox/{each}" for each in ("read", "archive", "unarchive", "delete")),
         "GET broadcasts/x/missed",
     ],
     "tenants": [

@@ -443,6 +443,70 @@ def test_another_function_replaces_the_person(site, inbox, person, context, visi
     eventually(lambda: held_locks(page) == [], "the stream is closed")
 
 
+def test_a_double_click_archives_one_item_which_can_be_brought_back(site, inbox, person, visit):
+    fill(site, person, "c", "b", "a")
+    page = opened(visit())
+    expect(part(page, "item")).to_have_count(3)
+    # However slow this machine is, the clicks are 450 ms apart.
+    page.evaluate("""() => {
+        let now = 0;
+        const stamp = event => Object.defineProperty(event, "timeStamp", {value: 1e6 + now});
+        addEventListener("click", event => { stamp(event); now += 450 }, true);
+    }""")
+    part(page, "archive").first.click()
+    expect(part(page, "item")).to_have_count(2)
+    part(page, "archive").first.click()
+    page.get_by_role("button", name="Archived").click()
+    expect(part(page, "item")).to_have_count(1)
+    check_page(page, "inbox-archived")
+    page.get_by_role("button", name="Move back to the inbox").click()
+    expect(part(page, "empty")).to_have_text("Nothing is archived")
+    assert (len(inbox.list(person).items), inbox.unread_count(person)) == (3, 2)
+
+
+def test_nobodys_items_stay_while_it_is_unknown_who_is_signed_in(
+    site, inbox, person, application, context, visit
+):
+    fill(site, person, "a")
+    page = visit(
+        tag='<script type="module" src="'
+        + site.api_url
+        + '/p/inbox.js"></script><notify-inbox></notify-inbox>'
+    )
+    element, url = opened(page).locator("notify-inbox"), inbox.url(person)
+    sign_in = "(e, url) => { window.url = url; e.getUrl = () => window.url }"
+    element.evaluate(sign_in, url)
+    expect_unread(page, 1)
+    element.evaluate("e => { e.getUrl = () => new Promise(() => {}) }")
+    assert part(page, "item").count() == 0 and part(page, "badge").is_hidden()
+    element.evaluate("e => { e.getUrl = null }")
+    expect(part(page, "empty")).to_have_text("No notifications yet")
+
+    element.evaluate(sign_in, site.settings.links.inbox_url(person_key(person), time.time() + 5))
+    expect_unread(page, 1)
+    page.evaluate("window.url = 'Please log in'")
+    expect(part(page, "item")).to_have_count(0, timeout=30_000)
+    expect(page.get_by_role("alert")).to_have_text("Notifications could not be loaded.")
+
+
+def test_a_page_that_sets_a_new_function_on_each_event_comes_to_rest(site, inbox, person, visit):
+    fill(site, person, "a")
+    page = visit()
+    expect_unread(page, 1)
+    page.locator("notify-inbox").evaluate(
+        """(element, url) => {
+            window.renders = 0;
+            const render = () => { window.renders++; element.getUrl = () => url };
+            element.addEventListener("notify-change", () => setTimeout(render));
+            render();
+        }""",
+        inbox.url(person),
+    )
+    page.wait_for_timeout(1500)
+    expect_unread(page, 1)
+    assert page.evaluate("renders") <= 2
+
+
 def test_tabs_of_two_tenants_show_and_mark_only_their_own(
     site, inbox, person, application, context, visit
 ):

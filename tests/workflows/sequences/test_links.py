@@ -73,9 +73,9 @@ def test_the_link_in_a_message_acknowledges_only_when_its_button_is_pressed(site
     ending = site.ending(plan)
     assert (ending.how, ending.step, ending.by) == ("link", "ask", "")
     assert site.shop.steps(plan.id)["later"] == ("cancelled", "acknowledged")
-    for method in ("GET", "POST"):
+    for method, notice in (("GET", "already been confirmed"), ("POST", "Thank you")):
         again = call(method, url).text
-        assert "already been confirmed" in again and "<button" not in again
+        assert notice in again and "<button" not in again
     assert site.ending(plan) == ending
     preferences = call("GET", site.local(site.people.settings.links.preferences_url("0" * 32)))
     varying = {"date", "content-length", "x-request-id"}
@@ -116,6 +116,7 @@ def test_a_link_that_is_forged_or_of_another_use_or_purpose_does_nothing(site):
     for wrong in (
         url.replace(".0-", ".1-"),
         url.replace(token, "nonsense"),
+        *(f"{url}.", f"{url}/", url.removesuffix("ledge")),
         site.local(other_secret.acknowledge_url(plan, plan.steps[0])),
         site.link(replace(plan, started_at=plan.started_at - timedelta(days=30))),
         site.link(replace(plan, id="desk:never-started")),

@@ -7,12 +7,9 @@ from typing import Self
 
 from pydantic import BaseModel, Field
 
-from notify.config.toml_files import parse_toml
-from notify.core.runs import PERSON
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidInput, NotFound
-from notify.templates.folder import WORKFLOW
-from notify.templates.workflow import Workflow
+from notify.templates.folder import DECLARATION, WORKFLOW
 from notify.web.console.drafts.files import (
     content_like,
     is_shared,
@@ -22,8 +19,8 @@ from notify.web.console.drafts.files import (
 )
 from notify.web.console.drafts.processes import DraftProcesses, DraftRefused
 from notify.web.console.drafts.rendering import DraftProblem, RenderedDraft
+from notify.web.console.drafts.site_checks import declaration_problems, size_problems
 from notify.web.services import Services
-from notify.workflows.checks import workflow_problems
 
 
 class DraftForm(BaseModel):
@@ -64,7 +61,14 @@ class Draft:
         self._typed = {file: text_of(text) for file, text in form.texts.items()}
         if problems := [*_unstorable(self._typed)]:
             raise DraftRefused(*problems)
-        self._texts = self._with_shared(own | self._typed)
+        # A file that this person has not changed counts as it is now, even if a colleague has.
+        self.stored = {file: known[file] for file in form.texts}
+        edited = {
+            file: text
+            for file, text in self._typed.items()
+            if file not in form.originals or text != text_of(form.originals[file])
+        }
+        self._texts = self._with_shared(own | edited)
 
     def preview(self) -> RenderedDraft:
         return self._render(self.name, self._texts, self.form.values, self.form.language)
@@ -78,22 +82,14 @@ class Draft:
         changed = {file: new for file, new in contents.items() if new != originals[file]}
         if not changed:
             raise InvalidInput("nothing was changed")
-        problems = self._render(self.name, self._texts)["problems"]
-        if not problems and WORKFLOW in changed:
-            problems += self._workflow_problems()
+        problems = self._problems(self.name, self._texts)
+        if not problems and {DECLARATION, WORKFLOW} & changed.keys():
+            problems += declaration_problems(self.name, self._texts, self._services.settings)
         if not problems and (shared := {f: self._typed[f] for f in changed if is_shared(f)}):
             problems += self._problems_of_others(shared)
         if problems:
             raise DraftRefused(*problems)
         return changed
-
-    def _workflow_problems(self) -> Iterator[DraftProblem]:
-        """Yields what does not fit the site's settings, which the draft's process does not have."""
-        settings = self._services.settings
-        if PERSON in settings.channels:
-            workflow = Workflow.model_validate(parse_toml(self._texts[WORKFLOW]))
-            for text in workflow_problems(workflow, settings):
-                yield {"text": text, "file": WORKFLOW}
 
     def _problems_of_others(self, shared: Mapping[str, str]) -> Iterator[DraftProblem]:
         """Yields a problem for each valid template that these shared files would break."""
@@ -110,9 +106,11 @@ class Draft:
 
     def _problems(self, name: str, texts: Mapping[str, str]) -> list[DraftProblem]:
         try:
-            return self._render(name, texts)["problems"]
+            rendered = self._render(name, texts, with_samples=True)
         except DraftRefused as refused:
             return [*refused.problems]
+        samples = rendered.get("samples", ())
+        return [*rendered["problems"], *size_problems(samples, self._services.settings)]
 
     def _with_shared(self, contents: Mapping[str, str]) -> dict[str, str]:
         complete = {**contents, **shared_contents(self._directory, contents)}
@@ -124,9 +122,15 @@ class Draft:
         texts: Mapping[str, str],
         values: Mapping[str, str] | None = None,
         language: str = "",
+        with_samples: bool = False,
     ) -> RenderedDraft:
         zone = self._services.settings.console.zone
-        case = {"values": values or {}, "language": language, "zone": zone}
+        case = {
+            "values": values or {},
+            "language": language,
+            "zone": zone,
+            "with_samples": with_samples,
+        }
         rendered: RenderedDraft = self._processes.run("render", name=name, texts=texts, **case)
         return rendered
 

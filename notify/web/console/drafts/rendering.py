@@ -2,6 +2,7 @@
 
 from collections.abc import Container, Iterator, Mapping
 from datetime import date
+from itertools import product
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
@@ -24,16 +25,30 @@ class DraftProblem(TypedDict):
     variable: NotRequired[str]
 
 
+class SampleContent(TypedDict):
+    """A channel's content in one language, and the file of each of its ``fields``."""
+
+    channel: str
+    fields: dict[str, Any]
+    files: Mapping[str, str]
+
+
 class RenderedDraft(TypedDict):
     problems: list[DraftProblem]
     variables: NotRequired[list[dict[str, Any]]]
     """The fields of the form. They are unknown if the files are invalid."""
     contents: NotRequired[dict[str, dict[str, Any]]]
     """A notification's content fields for each channel, if there are no problems."""
+    samples: NotRequired[list[SampleContent]]
 
 
 def render_draft(
-    name: str, texts: Mapping[str, str], values: Mapping[str, str], language: str, zone: str
+    name: str,
+    texts: Mapping[str, str],
+    values: Mapping[str, str],
+    language: str,
+    zone: str,
+    with_samples: bool = False,
 ) -> RenderedDraft:
     """Finds what ``notify config check`` would, and renders with ``values`` over the samples."""
     try:
@@ -42,7 +57,7 @@ def render_draft(
         return {"problems": [_of_files(name, each, texts) for each in error.problems]}
     typed = {key: text for key, text in values.items() if key in template.variables}
     given = template.samples | template.read(typed) | {k: None for k in typed if not typed[k]}
-    problems: list[DraftProblem] = []
+    problems = [_of_files(name, each, texts) for each in template.layout_problems()]
     contents = {}
     for channel in template.channels:
         try:
@@ -58,9 +73,22 @@ def render_draft(
                 problems.append(problem)
     problems = problems or [*_with_samples(template)]
     draft: RenderedDraft = {"problems": problems, "variables": [*_form_fields(template)]}
-    if not problems:
+    if not problems and with_samples:
+        draft["samples"] = [*_samples(template)]
+    elif not problems:
         draft["contents"] = contents
     return draft
+
+
+def _samples(template: Template) -> Iterator[SampleContent]:
+    """Leaves out a workflow's push, which is shortened, and the translations' fallbacks."""
+    seen = []
+    for language, channel in product((None, *template.languages), template.channels):
+        files = template.files_for(channel, language)
+        if (channel, files) not in seen and not (channel == "push" and template.workflow):
+            seen.append((channel, files))
+            content = template.preview(channel, language=language, preferences_url=SAMPLE_URL)
+            yield {"channel": channel, "fields": content.fields, "files": files}
 
 
 def _with_samples(template: Template) -> Iterator[DraftProblem]:

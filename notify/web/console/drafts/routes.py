@@ -111,10 +111,13 @@ def save_draft(
         if not drafting.may_save:
             raise InvalidInput('only "notify up" with ./config can save; download a patch instead')
         contents = draft.checked_contents()
-        with unchanged(directory := services.settings.templates, name, draft.form.originals):
+        others = {file: each for file, each in draft.stored.items() if file not in contents}
+        with unchanged(
+            directory := services.settings.templates, name, draft.form.originals | others
+        ):
             record_action(request, "template save", name, ", ".join(contents))
             write_files(directory, name, contents)
-        return {"saved": contents}
+        return {"saved": contents, "others": others}
 
     return _answer(request, name, body, write)
 

@@ -221,12 +221,19 @@ async function showSaved() {
 let downloaded;
 const actions = {
   async save() {
-    const { saved, problems } = await post("save", { originals });
+    const { saved, others, problems } = await post("save", { originals });
     if (problems) return problems;
+    const theirs = Object.keys(others).filter((name) => others[name] !== originals[name] && !isChanged(files.get(name)));
+    for (const name of theirs) area(files.get(name)).value = textOf((originals[name] = others[name]));
     Object.assign(originals, saved);
     files.forEach(mirror);
+    if (theirs.length) preview();
     setTimeout(() => showSaved().catch(() => {}), FOLLOWED_MS);
-    say(`Saved ${Object.keys(saved).join(", ")}.`);
+    say(
+      `Saved ${Object.keys(saved).join(", ")}.`,
+      [...files.values()].some(isChanged) ? " What you have typed since is not saved yet." : "",
+      theirs.length ? ` Somebody else has changed ${theirs.join(", ")}, which you now see.` : "",
+    );
   },
   async patch() {
     const draft = JSON.stringify(texts());
@@ -263,6 +270,27 @@ root.querySelector(".sources").addEventListener("input", ({ target }) => {
   if (!status.className) say(HINT);
   clearTimeout(timer);
   timer = setTimeout(preview, PAUSE_MS);
+});
+
+// The test of the version in use would leave the page, and lose the draft.
+document.addEventListener("submit", async (event) => {
+  const form = event.target;
+  if (!form.closest(".in-use")) return;
+  event.preventDefault();
+  let page;
+  try {
+    const response = await fetch(form.getAttribute("action"), { method: "POST", body: new URLSearchParams(new FormData(form)) });
+    page = new DOMParser().parseFromString(await response.text(), "text/html");
+  } catch {}
+  const fresh = page?.querySelector(".in-use form");
+  const failure = page?.querySelector("[role=alert] p, #content p")?.textContent ?? "The console does not respond.";
+  const result = page?.querySelector("#content > .notice.info") ?? element("p", { className: "notice bad", role: "alert" }, failure);
+  for (const link of result.querySelectorAll("a")) link.target = "_blank";
+  form.querySelector(".notice")?.remove();
+  (fresh ?? form).append(result);
+  if (!fresh) return;
+  form.replaceWith(fresh);
+  (fresh.querySelector("[aria-invalid]") ?? fresh.querySelector("button")).focus();
 });
 
 // The languages' links would leave the page, and lose the draft.

@@ -1,35 +1,42 @@
-// Sends many notifications in few requests, and retries only those that need it.
+// Sends many notifications or sequences in few requests, and retries only those that need it.
 
-import { type Encoded, encode } from "./encoding.js";
+import type { Encoded } from "./encoding.js";
 import { InvalidRequest, NotifyError, fromProblem, withId } from "./errors.js";
 import type { Transport } from "./transport.js";
 import type { Accepted, Notification, Schemas } from "./types.js";
 
-// The API takes 500 notifications and 10 MB in one request.
+// The API takes 500 items and 10 MB in one request.
 const MAX_ITEMS = 500;
 const MAX_BYTES = 9_000_000;
 
 export type Result = Accepted | NotifyError;
 export type Notifications = Iterable<Notification> | AsyncIterable<Notification>;
 
+/** A kind of batch. Its `name` is that of the route, and of the body's list. */
+export interface BatchKind<Item, Done> {
+  name: string;
+  encode(item: Item): Encoded;
+  read(result: Record<string, unknown>): Done;
+}
+
 /** Returns a result for each. After a batch has failed for an outage, no further one is tried. */
-export async function sendAll(transport: Transport, notifications: Notifications): Promise<Result[]> {
-  const results: Result[] = [];
+export async function sendAll<Item, Done>(transport: Transport, kind: BatchKind<Item, Done>, items: Iterable<Item> | AsyncIterable<Item>) {
+  const results: (Done | NotifyError)[] = [];
   const pending = new Map<number, Encoded>();
   let outage: NotifyError | undefined;
   let count = 0;
   let size = 0;
 
   async function flush() {
-    const failure = outage ?? (await sendBatch(transport, pending, results));
+    const failure = outage ?? (await sendBatch(transport, kind, pending, results));
     if (failure) for (const [number, { id }] of pending) results[number] = withId(failure, id);
     outage = failure?.retryable ? failure : undefined;
     pending.clear();
     size = 0;
   }
 
-  for await (const notification of notifications) {
-    const item = encodeOrError(notification);
+  for await (const each of items) {
+    const item = encodeOrError(kind, each);
     if (item instanceof NotifyError) {
       results[count++] = item;
       continue;
@@ -43,22 +50,22 @@ export async function sendAll(transport: Transport, notifications: Notifications
   return results;
 }
 
-function encodeOrError(notification: Notification): Encoded | NotifyError {
-  if (!notification || typeof notification !== "object") return new InvalidRequest("A notification must be an object");
+function encodeOrError<Item>(kind: BatchKind<Item, unknown>, item: Item): Encoded | NotifyError {
+  if (!item || typeof item !== "object") return new InvalidRequest(`A ${kind.name.slice(0, -1)} must be an object`);
   try {
-    return encode(notification);
+    return kind.encode(item);
   } catch (error) {
     if (error instanceof NotifyError) return error;
     throw error;
   }
 }
 
-/** Moves notifications from `pending` to `results`, and returns why any are left. */
-async function sendBatch(transport: Transport, pending: Map<number, Encoded>, results: Result[]) {
+/** Moves items from `pending` to `results`, and returns why any are left. */
+async function sendBatch<Done>(transport: Transport, kind: BatchKind<never, Done>, pending: Map<number, Encoded>, results: (Done | NotifyError)[]) {
   async function attempt() {
     const sent = [...pending];
-    const body = `{"notifications":[${sent.map(([, each]) => each.json).join(",")}]}`;
-    const reply = await transport.request<Schemas["BatchAnswer"]>("POST", "/notifications/batch", { body });
+    const body = `{"${kind.name}":[${sent.map(([, each]) => each.json).join(",")}]}`;
+    const reply = await transport.request<Schemas["BatchAnswer"]>("POST", `/${kind.name}/batch`, { body });
     if (reply.json?.results?.length !== sent.length) {
       throw new NotifyError("The response is not from Notify; check the URL and the proxy");
     }
@@ -69,7 +76,7 @@ async function sendBatch(transport: Transport, pending: Map<number, Encoded>, re
       if (error?.retryable) {
         postponed = error;
       } else {
-        results[number] = error ? withId(error, id) : (accepted as Accepted);
+        results[number] = error ? withId(error, id) : kind.read(accepted);
         pending.delete(number);
       }
     });

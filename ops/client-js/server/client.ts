@@ -3,7 +3,7 @@
 import { type Notifications, type Result, sendAll } from "./batches.js";
 import { encode, idSegment, labelText, personId, personIds, personPath, recipientText, segment } from "./encoding.js";
 import { Endpoints } from "./endpoints.js";
-import { NotFound, TooLate, invalidField } from "./errors.js";
+import { NotFound, type NotifyError, TooLate, invalidField } from "./errors.js";
 import { Inbox } from "./inbox.js";
 import { Schedules } from "./schedules.js";
 import { Tenants } from "./tenants.js";
@@ -26,6 +26,8 @@ import type {
   InboxPart,
   Links,
   MissedRun,
+  NewSequence,
+  Notification,
   OfTenant,
   Paging,
   Person,
@@ -160,9 +162,15 @@ export class Client {
    * In `variables`, a `Date` is an instant. Give a day as text, such as "2027-03-01".
    */
   async startSequence(sequence: string, person: Id, variables?: Fields["variables"], fields: SequenceFields = {}): Promise<AcceptedSequence> {
-    for (const [role, each] of Object.entries(fields.roles ?? {})) personId(each, `roles/${role}`);
-    const start = { ...fields, sequence, person: personId(person, "person"), variables };
-    return this.#transport.submit("/sequences", encode(start));
+    return this.#transport.submit("/sequences", encodeStart({ ...fields, sequence, person, variables }));
+  }
+
+  /**
+   * Starts any number of sequences, and resolves with a result or an error for each, in order.
+   * Each `startSequence` waits up to a second for Redis's disk, and this once for every 500.
+   */
+  async startSequences(starts: Iterable<NewSequence> | AsyncIterable<NewSequence>): Promise<(AcceptedSequence | NotifyError)[]> {
+    return sendAll(this.#transport, { name: "sequences", encode: encodeStart, read: (each) => each.sequence as AcceptedSequence }, starts);
   }
 
   /** Returns the state of a sequence and of each step. Rejects with `NotFound`. */
@@ -201,7 +209,7 @@ export class Client {
 
   /** Sends any number of notifications. Resolves to a result or an error for each, in order. */
   async sendMany(notifications: Notifications): Promise<Result[]> {
-    return sendAll(this.#transport, notifications);
+    return sendAll<Notification, Accepted>(this.#transport, { name: "notifications", encode, read: (each) => each as Accepted }, notifications);
   }
 
   /** Returns a notification's status, attempts and receipt. Rejects with `NotFound`. */
@@ -374,4 +382,10 @@ export class Client {
   #notificationPage(...request: Parameters<Transport["call"]>) {
     return this.#transport.call<Schemas["NotificationPage"]>(...request);
   }
+}
+
+function encodeStart(start: NewSequence) {
+  for (const [role, each] of Object.entries(start.roles ?? {})) personId(each, `roles/${role}`);
+  const checked = { ...start, person: personId(start.person, "person") };
+  return encode(checked);
 }

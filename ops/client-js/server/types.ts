@@ -71,6 +71,8 @@ interface ConvertedForSequence extends Pick<Converted, "id" | "tenant"> {
 /** The optional fields of a sequence. */
 export type SequenceFields = Omit<Schemas["NewSequence"], "sequence" | "person" | "variables" | keyof ConvertedForSequence> &
   ConvertedForSequence;
+/** A whole start, as `startSequences` takes it. */
+export type NewSequence = SequenceFields & { sequence: string; person: Id; variables?: Fields["variables"] };
 export type AcceptedSequence = Schemas["AcceptedSequence"];
 export type SequenceStatus = Schemas["SequenceSummary"];
 export type StepStatus = Schemas["SequenceStepStatus"];

@@ -107,6 +107,8 @@ const cases: Record<string, () => Promise<void>> = {
     assert.deepEqual([id, duplicate], [`shop:${lossy.bodies[0].id}`, true]);
     assert.deepEqual(steps.map((each) => (start.getTime() - Date.parse(each.at)) / 3_600_000), [2, 1]);
     assert.equal((await failure(IdReused, client.startSequence("visit", 8, values, { ...fields, id }))).id, id);
+    const [again, wrong] = await client.startSequences([{ ...fields, id, sequence: "visit", person, variables: values }, { sequence: "nothing", person }]);
+    assert.ok("duplicate" in again && again.duplicate && wrong instanceof InvalidRequest);
     assert.equal((await client.sequence(id)).state, "running");
 
     const acknowledged = await client.acknowledge(id);

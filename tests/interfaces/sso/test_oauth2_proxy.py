@@ -19,7 +19,7 @@ from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
 TOOLS = os.environ.get("NOTIFY_SSO_TOOLS", "")
-GUIDE = (ROOT / "ops/guides/single-sign-on.md").read_text()
+GUIDE = (ROOT / "ops/guides/console.md").read_text().partition("\n### Single sign-on\n")[2]
 
 pytestmark = [
     pytest.mark.broker,

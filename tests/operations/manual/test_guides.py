@@ -59,7 +59,7 @@ def shell(
         providers[page.stem] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("workflows", "conditions", "people", "whatsapp", "sequences"):
+    if page.stem in ("workflows", "people", "whatsapp", "sequences"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":

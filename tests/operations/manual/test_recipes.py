@@ -1,4 +1,4 @@
-"""The programs and files of recipes.md and sequences.md, run against one real site."""
+"""The programs and files of workflows.md and sequences.md, run against one real site."""
 
 import ast
 import re
@@ -27,13 +27,15 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
-RECIPES, SEQUENCES = map(MANUAL.with_name, ("recipes.md", "sequences.md"))
+WORKFLOWS, SEQUENCES = map(MANUAL.with_name, ("workflows.md", "sequences.md"))
 SECRET = "k" * 44
 
 
 def files(*languages):
-    pages = RECIPES, SEQUENCES
-    return dict(each for page in pages for language in languages for each in fenced(page, language))
+    found = {}
+    for language in languages:
+        found.update(fenced(WORKFLOWS, language, "Conditions") + fenced(SEQUENCES, language))
+    return found
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,7 @@ from notify.core.sequences import PlannedStep, SequencePlan
 from notify.core.status import PENDING_STATES
 from notify.core.times import read_time
 from notify.ledger import LedgerEntry
+from notify.ledger.cancellations import AcceptedAs, selectors
 from notify.stores import Stores
 from notify.workflows.evaluation import Evaluation
 
@@ -42,7 +43,7 @@ def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) 
         has_begun = _has_begun(plan, step, evaluation, stores, for_always=for_always)
         if has_begun:
             return None
-        if has_begun is False and not (step.expires_at and step.expires_at <= now):
+        if has_begun is False and not _is_stopped(plan, step, evaluation, stores):
             detail = f"waiting for the sequence's earlier step {step.name}"
             event = HistoryEvent(HistoryKind.DEFERRED, detail, step.name, Cause.EARLIER_STEP)
             evaluation.note(event)
@@ -75,6 +76,18 @@ def _has_begun(
         return False
     started = datetime.fromtimestamp(first.started_at, evaluation.now.tzinfo)
     return _were_attempted([*first.messages], started, evaluation.now, stores)
+
+
+def _is_stopped(
+    plan: SequencePlan, step: PlannedStep, evaluation: Evaluation, stores: Stores
+) -> bool:
+    """Whether a step has expired or is cancelled, which a waiting run notices only much later."""
+    if step.expires_at and step.expires_at <= evaluation.now:
+        return True
+    id = plan.step_id(step)
+    found = stores.ledger.cancellations(*selectors(id, step.workflow, {})).values()
+    accepted = AcceptedAs.of_send_at(id, plan.started_at, queued=step.at)
+    return any(each.covers_accepted(accepted) for each in found)
 
 
 def _were_attempted(

@@ -55,6 +55,19 @@ def test_a_step_follows_the_last_one_that_can_still_be_sent(site, stepped, id):
     assert stepped.texts(ada) == ["one", "three"]
 
 
+@pytest.mark.parametrize("ending", ["sequence acknowledge {id}", "cancel {id}:held"])
+def test_a_step_does_not_wait_for_a_cancelled_one_that_has_yet_to_notice(site, stepped, id, ending):
+    now, ada = stepped.weeks.now(), site.someone()
+    span = f"{now - timedelta(minutes=1):%H:%M}-{now + timedelta(hours=5):%H:%M}"
+    write_sms_workflow(site.config, id, workflow=f'quiet = "{span}"')
+    steps = f'held workflow = "{id}"', 'two after = "10s"; even_if_acknowledged = true'
+    stepped.start(id, write_sequence(site.config, *steps), ada)
+    stepped.work(seconds=1)
+    stepped.command(*ending.format(id=id).split(), "--yes")
+    stepped.work(seconds=10)
+    assert stepped.texts(ada) == ["two"]
+
+
 @pytest.mark.parametrize(
     ("keys", "waits"),
     [

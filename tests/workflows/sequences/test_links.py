@@ -223,6 +223,13 @@ def test_the_page_asks_to_try_again_while_redis_is_down(site):
         assert asks_to_try_again(client.get(path)) and asks_to_try_again(client.post(path))
 
 
+def test_a_request_that_is_too_large_acknowledges_nothing(site):
+    plan = site.start(site.someone())
+    for body in (b"x" * 4097, iter([b"x" * 4097])):
+        assert call("POST", site.link(plan), data=body).status_code == 413
+    assert site.ending(plan) is None
+
+
 @pytest.mark.one_redis
 def test_the_page_asks_to_try_again_until_a_lost_redis_is_restored(site):
     plan, redis = site.asked(site.someone()), site.stores.redis
@@ -250,10 +257,3 @@ def test_the_api_calls_no_sequence_unknown_that_redis_has_lost_unnoticed(site):
         assert [each("never-started").status_code for each in calls] == [404] * 3
         redis.execute(Command("DEL", *redis.client.keys(f"{prefix}:*")))
     eventually(lambda: site.shop.acknowledge(plan.id).status_code == 200, "the restore", 60)
-
-
-def test_a_request_that_is_too_large_acknowledges_nothing(site):
-    plan = site.start(site.someone())
-    for body in (b"x" * 4097, iter([b"x" * 4097])):
-        assert call("POST", site.link(plan), data=body).status_code == 413
-    assert site.ending(plan) is None

@@ -12,17 +12,17 @@ MOST_READ: Final = 200
 """So many of the newest suppressions of webhooks are examined."""
 
 
-class DisabledEndpoint(NamedTuple):
+class EndpointOutOfUse(NamedTuple):
     tenant: str
     id: str
     reason: str
     since: datetime
 
 
-def disabled_endpoints(stores: Stores) -> list[DisabledEndpoint]:
+def disabled_endpoints(stores: Stores) -> list[EndpointOutOfUse]:
     """Returns those that were disabled last, newest first. Raises ``LedgerUnavailable``."""
     found = [
-        DisabledEndpoint(*named, each.reason, each.since)
+        EndpointOutOfUse(*named, each.reason, each.since)
         for each in stores.suppressions.page("webhook", limit=MOST_READ)
         if (named := read_address(each.recipient))
     ]

@@ -162,6 +162,7 @@ def _check_anchor(value: Any, step: Mapping[str, Any]) -> None:
     except (TypeError, ValueError):
         anchor = None
     require(anchor, field, f"must be a date and time, or a date {place}")
+    require(anchor and 1970 <= anchor.year < 9000, field, f"is too far from now {place}")
     if isinstance(anchor, datetime):
         require(anchor.tzinfo, field, f"must have a UTC offset {place}")
     else:

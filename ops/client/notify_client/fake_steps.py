@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import Any, Final
-from zoneinfo import ZoneInfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from notify_client.fake_checks import require
 
@@ -56,7 +56,11 @@ def _plan(
     given = (new.get("to") or {}).get("zone") if person == first else None
     name = given or (person and stored_zone(person))
     anchor = _read_anchor(new["variables"][step["of"]]) if step["of"] else start
-    zone = ZoneInfo(name) if name else getattr(anchor, "tzinfo", None) or UTC
+    try:
+        zone = ZoneInfo(name) if name else getattr(anchor, "tzinfo", None) or UTC
+    except (ValueError, ZoneInfoNotFoundError):
+        require(not given, "to/zone", "is not a known time zone")
+        raise
     offset = timedelta(seconds=-step["before"] if step["before"] else step["after"] or 0)
     if isinstance(anchor, datetime):
         day, end = anchor.astimezone(zone).date(), anchor

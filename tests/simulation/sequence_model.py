@@ -133,7 +133,8 @@ class Item:
             self.stage, self.stored_at = Stage.SCHEDULED, found[0]
             self.may_be_purged = self.due + _KEEP_SENT < now
         elif self.stage is Stage.SCHEDULED:
-            self.stage, self.lost_at = Stage.UNKNOWN if self.due <= now else Stage.LOST, now
+            may_be_sent = self.due <= now and not self.stops
+            self.stage, self.lost_at = Stage.UNKNOWN if may_be_sent else Stage.LOST, now
         self.was_lost_cancelled |= self.stage is Stage.LOST and bool(self.stops)
 
     def may_be_forgotten(self, now):

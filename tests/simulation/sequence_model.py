@@ -149,6 +149,8 @@ class Item:
         if self.stage is Stage.UNSTORED or (self.stage is Stage.QUEUED and not self.is_noted):
             late = "skipped/expired" if now < self.due + RETENTION else "None/no_record"
             true |= {"None", "None/not_stored" if self.is_completable(now) else late}
+            if 0 < self.due + RETENTION - now <= 1:  # The stored time is rounded down.
+                true.add("None/no_record")
         if self.stage in _OPEN and self.is_half_repeated:
             true.add("failed/lost")
         if self.stops and self.stage in _OPEN:

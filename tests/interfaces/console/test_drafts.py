@@ -15,9 +15,11 @@ from uuid import uuid4
 import httpx
 import pytest
 from playwright.sync_api import expect
+from pydantic import ValidationError
 
 from notify.local.servers.ports import choose
 from notify.testing.sandbox import Sandbox
+from notify.web.console.drafts.draft import DraftForm
 from tests.interfaces.console.configuring import configure
 from tests.interfaces.console.operating import actions
 from tests.support.deployment import PROVIDERS, ROOT, Deployment
@@ -285,6 +287,28 @@ def test_only_the_templates_own_files_can_be_named(http, file):
     answer = http.post("/templates/welcome/draft/save", json=body)
     assert answer.status_code == 400
     assert "is not a file of this template" in answer.text
+
+
+@pytest.mark.parametrize(
+    ("texts", "said"),
+    [
+        ({"x" * 100_000: ""}, "is not a file of this template"),
+        ({"sms.txt": "{{ " + "x" * 100_000 + " }}"}, "sms.txt"),
+    ],
+    ids=["file", "variable"],
+)
+def test_an_error_quotes_only_the_start_of_a_long_name(http, texts, said):
+    answer = http.post("/templates/welcome/draft/preview", json={"texts": texts})
+    assert said in answer.text
+    assert max(len(each["text"]) for each in answer.json()["problems"]) <= 2001
+
+
+@pytest.mark.parametrize("field", ["texts", "originals", "values"])
+def test_many_wrong_entries_do_not_fill_the_memory_with_errors(field):
+    body = {"texts": {}, field: dict.fromkeys(map(str, range(10_000)), 1)}
+    with pytest.raises(ValidationError) as raised:
+        DraftForm.model_validate(body)
+    assert raised.value.error_count() == 1
 
 
 def test_values_are_read_by_their_types_and_do_not_stop_saving(http, templates):

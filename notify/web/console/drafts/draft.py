@@ -3,10 +3,11 @@
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from typing import Self
+from typing import Annotated, Self
 
 from pydantic import BaseModel, Field
 
+from notify.core.fitting import shortened
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidInput, NotFound
 from notify.templates.folder import DECLARATION, WORKFLOW
@@ -22,13 +23,16 @@ from notify.web.console.drafts.rendering import DraftProblem, RenderedDraft
 from notify.web.console.drafts.site_checks import declaration_problems, size_problems
 from notify.web.services import Services
 
+# An error for each of many wrong entries would take far more memory than the request.
+_Texts = Annotated[dict[str, str], Field(max_length=1000, fail_fast=True)]
+
 
 class DraftForm(BaseModel):
-    texts: dict[str, str] = Field(max_length=1000)
+    texts: _Texts
     """The text areas, by their files' names."""
-    originals: dict[str, str] = Field(default_factory=dict)
+    originals: _Texts = Field(default_factory=dict)
     """The contents of those files when the page was opened. Only saving and patches need them."""
-    values: dict[str, str] = Field(default_factory=dict)
+    values: _Texts = Field(default_factory=dict)
     """The variables that replace their samples. An empty one is left out."""
     language: str = ""
     channel: str = ""
@@ -57,7 +61,8 @@ class Draft:
         # The names come from the browser, so each must be that of a file which exists.
         known = own | shared_contents(self._directory, {"": "\n".join(form.texts)})
         if unknown := sorted(form.texts.keys() - known.keys()):
-            raise InvalidInput(f"{unknown[0]!a} is not a file of this template; reload the page")
+            file = shortened(unknown[0], 100)
+            raise InvalidInput(f"{file!a} is not a file of this template; reload the page")
         self._typed = {file: text_of(text) for file, text in form.texts.items()}
         if problems := [*_unstorable(self._typed)]:
             raise DraftRefused(*problems)

@@ -12,6 +12,7 @@ from fastapi.responses import HTMLResponse
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.clock import site_now
 from notify.core.exact_json import ascii_json
+from notify.core.fitting import shortened
 from notify.core.notification import Notification, new_id
 from notify.errors import InvalidInput, InvalidNotification, NotFound
 from notify.templates import RenderedContent
@@ -26,6 +27,8 @@ from notify.web.console.previews import TEST_LABELS
 from notify.web.services import ServicesDep
 
 _MAX_BODY_BYTES: Final = 4_200_000
+_MAX_PROBLEM_LENGTH: Final = 2000
+"""A problem may quote any part of the draft."""
 _SLOT_TIMEOUT: Final = 10.0
 # A test must not wait in its queue until somebody has added a real provider.
 _TEST_LIFETIME: Final = timedelta(minutes=1)
@@ -163,4 +166,6 @@ def _answer(
         answer = {"problems": refused.problems}
     except (InvalidInput, InvalidNotification) as error:
         answer = {"problems": [{"text": str(error)}]}
+    for problem in answer.get("problems", ()):
+        problem["text"] = shortened(problem["text"], _MAX_PROBLEM_LENGTH)
     return Response(ascii_json(answer), status, media_type="application/json")

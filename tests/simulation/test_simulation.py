@@ -136,6 +136,7 @@ def test_a_step_or_send_at_arrives_once_unless_it_is_stopped_or_says_why_not():
         "loss",
         "freeze",
         "crash of a request",
+        "race with an ending",
         "beat outage",
         "worker outage",
         "loss of Redis",

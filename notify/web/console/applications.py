@@ -8,7 +8,9 @@ from typing import Final
 from fastapi import APIRouter, Request, Response
 
 from notify.archive import RecordFilter
+from notify.config import Settings
 from notify.config.api_keys import ApiKey
+from notify.config.web import LOOPBACK
 from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, StoreUnavailable
@@ -46,6 +48,7 @@ def applications(request: Request, services: ServicesDep, user: Viewer) -> Respo
         failures=failures,
         failing=",".join(_FAILING),
         now=datetime.now(UTC),
+        api_url=_api_url(settings),
     )
 
 
@@ -68,6 +71,15 @@ def cancel_waiting(request: Request, services: ServicesDep, user: Operator, name
     record_action(request, "cancel", f"{APPLICATION} {name}")
     notes = _cancel(services, name, user, dry_run=False).notes
     return redirect("/applications", " ".join([f"What {name} had waiting is cancelled.", *notes]))
+
+
+def _api_url(settings: Settings) -> str:
+    """The API's address, or "" unless the console's browser is known to reach it.
+
+    A proxy may publish only the paths of links and receipts, so their URLs do not tell.
+    """
+    is_local = settings.console.login == "none" and LOOPBACK.fullmatch(settings.api.listen)
+    return f"http://{settings.api.listen}" if is_local else ""
 
 
 def _cancel(services: Services, name: str, user: User, *, dry_run: bool) -> CancelReport:

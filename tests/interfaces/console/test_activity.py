@@ -310,6 +310,7 @@ def test_applications_show_keys_and_the_failures_of_callbacks(page, http, shop):
     expect(page.locator("tr", has_text="crm")).to_contain_text(re.compile("read.*in 30 days", re.S))
     says(page, "send, read", "Callback to shop status:down", "Connection failed")
     assert "/hidden" not in page.content() and shop.key[-20:] not in page.content()
+    expect(page.locator("a[href$='/v1/docs']")).to_be_visible()
     check_page(page, "applications")
     press(page, "All callbacks")
     expect(page.locator("tbody tr")).to_have_count(13)

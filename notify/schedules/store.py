@@ -350,7 +350,13 @@ class Schedules(EntryStore):
     def resume(self, name: str) -> None:
         """Reactivates a paused or quarantined schedule. Missed occurrences do not fire, but a
         paused single notification whose time has passed is sent now, unless it has expired."""
-        self._edit(name, lambda old, _: once.resumed(old, site_now()), anew=True)
+
+        def change(old: Schedule, _: bool) -> Schedule:
+            if old.paused and self.get(name).is_spent:  # A new time would send it to all again.
+                raise InvalidInput(f"{name} has already fired, so there is nothing to resume")
+            return once.resumed(old, site_now())
+
+        self._edit(name, change, anew=True)
 
     def remove(self, name: str) -> None:
         """Removes a schedule. Notifications that it has already published are still sent, except

@@ -1,6 +1,7 @@
 """Finds the occurrences of a recurring schedule that were published, and are not sent yet."""
 
 from datetime import timedelta
+from typing import Final
 
 from notify.config import Settings
 from notify.core.clock import site_now
@@ -10,18 +11,22 @@ from notify.ledger import Ledger, LedgerEntry
 from notify.ledger.cancellations import ID
 from notify.schedules.storage.entry import Entry
 
+_LONGEST_QUIET: Final = timedelta(days=1)
+
 
 def waiting_occurrences(entry: Entry, ledger: Ledger, settings: Settings) -> list[str]:
     """Returns the ids in the entry's history of which something may still be sent, newest first.
 
-    Redis does not list a topic's runs, so its latest occurrence always counts. A file's occurrences
-    are batches, which have states of their own. Raises ``LedgerUnavailable``.
+    Redis does not list a topic's runs, so its latest occurrence always counts, and so do all that
+    quiet hours may still hold. A file's occurrences are batches, which have states of their own.
+    Raises ``LedgerUnavailable``.
     """
     schedule = entry.schedule
     if schedule is None or schedule.origin == "once" or schedule.for_many:
         return []
     remembered = site_now() - timedelta(seconds=settings.retention(schedule.channel or ""))
-    ids = [e.id for e in entry.position.history if e.id and (e.at or e.planned) > remembered]
+    fired = {each.id: each.at or each.planned for each in entry.position.history if each.id}
+    ids = [id for id, at in fired.items() if at > remembered]
     messages = ledger.messages_so_far(ids)
     records = ledger.records([*ids, *(id for each in messages.values() for id in each)])
     cancelled = ledger.cancellations(*(f"{ID} {id}" for id in ids)) if ids else {}
@@ -32,7 +37,7 @@ def waiting_occurrences(entry: Entry, ledger: Ledger, settings: Settings) -> lis
         if records[id].state != State.ROUTED:
             return False
         if schedule.topic:
-            return id == ids[0]
+            return id == ids[0] or site_now() - fired[id] < _LONGEST_QUIET
         joined = ledger.digests.membership(id)
         return joined is not None and not joined.digest.closed_at
 

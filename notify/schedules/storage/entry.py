@@ -274,6 +274,12 @@ class Entry:
         begun = self.position.begun_under(self.schedule) if self.schedule else ()
         return [each for each in begun if each.ends_at > now]
 
+    @property
+    def is_spent(self) -> bool:
+        """Whether it is a one-off that has fired. It stays while its batch or its zones go on."""
+        at = self.schedule.at if self.schedule else None
+        return any(each.id and each.planned == at for each in self.position.history)
+
     def has_waiting(self, now: datetime) -> bool:
         """Whether an occurrence of a recurring schedule is pending, or has begun."""
         if self.schedule is None or self.schedule.at or self.state != "active":

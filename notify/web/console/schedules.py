@@ -99,14 +99,14 @@ def reveal(request: Request, services: ServicesDep, user: Support, name: str) ->
 
 @router.post("/{name}/pause")
 def pause(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
-    schedule = services.schedules.get(name).schedule
+    schedule = (entry := services.schedules.get(name)).schedule
     record_action(request, "schedule pause", name)
     if schedule and schedule.for_many and schedule.origin != "once":  # It may have a batch.
         _cancel(services, SCHEDULE, name, user)
     else:
         services.schedules.pause(name)
-    is_single = schedule and schedule.at
-    return redirect(url("/schedules", name), _HELD if is_single else f"Paused. {_STOPPED}")
+    is_held = schedule and schedule.at and not entry.is_spent
+    return redirect(url("/schedules", name), _HELD if is_held else f"Paused. {_STOPPED}")
 
 
 @router.post("/{name}/resume")

@@ -9,6 +9,7 @@ from notify_client import Client
 from playwright.sync_api import expect
 
 from notify import Endpoints, Schedules, Tenants
+from notify.errors import InvalidInput
 from notify.operations.api_keys import create_key
 from notify.testing.sandbox import Answer
 from tests.interfaces.console.operating import archive, press, says
@@ -151,6 +152,33 @@ def test_pausing_a_schedule_stops_the_occurrence_that_waits(site, page):
     site.people.put(ada.id, email=ada.email)
     site.until_archived(occurrence.id, "cancelled")
     assert site.accepted(ada.email) == []
+
+
+def test_pausing_stops_each_waiting_occurrence_for_a_topic(site):
+    ada = site.someone(quiet=[quiet_now()])
+    site.app.topics.add("hourly", [ada.id])
+    values = {"channel": "person", "topic": "hourly", "template": "news", "variables": CODE}
+    site.schedules.add("hourly", values | {"every": "1h"})
+    for _ in range(2):
+        site.cli("schedule", "fire", "hourly", "--yes")
+    ids = [each.id for each in site.schedules.get("hourly").position.history]
+    for id in ids:
+        site.until_archived(id, "routed")
+    site.schedules.pause("hourly")
+    assert [bool(site.stores.ledger.cancellation(f"id {id}")) for id in ids] == [True, True]
+
+
+def test_a_one_off_that_has_fired_is_not_sent_again_by_resuming_it(site, page, tmp_path):
+    (path := tmp_path / "bills.csv").write_text("recipient\n+491709990400\n+491709990401\n")
+    values = {"channel": "sms", "file": str(path), "body": "Hi", "spread": "1h"}
+    site.schedules.add("bills", values | {"at": datetime.now(UTC) + timedelta(seconds=2)})
+    eventually(lambda: site.accepted("+491709990400"), "the first row")
+    page.goto("/schedules/bills")
+    press(page, "Pause")
+    says(page, "What was waiting is cancelled", "It has already fired")
+    assert page.get_by_role("button", name="Resume").count() == 0
+    with pytest.raises(InvalidInput, match="has already fired"):
+        site.schedules.resume("bills")
 
 
 def test_pausing_leaves_a_schedule_s_dead_letters_to_be_replayed(site):

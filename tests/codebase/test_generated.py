@@ -39,3 +39,13 @@ def test_the_typescript_types_have_every_path_and_field():
     for name, schema in document["components"]["schemas"].items():
         fields = re.findall(r'(?m)^ {12}(?:readonly )?"?([\w-]+)"?\??:', bodies.get(name, ""))
         assert fields == list(schema.get("properties", ())), f"{name}: {advice}"
+
+
+def test_no_field_is_a_union_with_a_map_which_java_cannot_compile():
+    schemas = json.loads((OPS / "openapi.json").read_bytes())["components"]["schemas"]
+    unions = {
+        f"{model}.{name}": {each.get("type") for each in field.get("anyOf", ())} - {"null"}
+        for model, schema in schemas.items()
+        for name, field in schema.get("properties", {}).items()
+    }
+    assert [name for name, types in unions.items() if "object" in types and len(types) > 1] == []

@@ -18,6 +18,12 @@ from notify.core.push import COLLAPSE_KEY, MAX_LINK
 _ONE_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"
 _RECIPIENT: Final = {"minLength": 1, "maxLength": 2048}
 _WITH_CONTENT: Final = ("NewNotification", "NewSchedule")
+# Java's generator cannot express "a map or another type", so only the description says that.
+_MAP_OR_OTHER: Final = (
+    *((model, "provider_variables") for model in _WITH_CONTENT),
+    ("PreviewRequest", "tenant"),
+    ("TemplateText", "default"),
+)
 _MAIN_ENUMS: Final = ("Channel", "Priority", "State")
 _CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
     "NewNotification": {
@@ -64,9 +70,8 @@ def complete_openapi(app: FastAPI) -> None:
 
 def _complete(document: dict[str, Any]) -> None:
     schemas = document["components"]["schemas"]
-    # Java's generator cannot express "a map or a list"; the field's description says so instead.
-    for model in _WITH_CONTENT:
-        del schemas[model]["properties"]["provider_variables"]["anyOf"]
+    for model, name in _MAP_OR_OTHER:
+        del schemas[model]["properties"][name]["anyOf"]
     for model, fields in _CONSTRAINTS.items():
         for name, constraints in fields.items():
             field = schemas[model]["properties"][name]

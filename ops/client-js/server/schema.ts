@@ -4176,9 +4176,7 @@ export interface components {
              *       "name": "Acme"
              *     }
              */
-            tenant?: {
-                [key: string]: unknown;
-            } | string | null;
+            tenant?: unknown;
             /**
              * Items
              * @description A digest's items, oldest first. Each overlays `variables`.
@@ -5181,9 +5179,7 @@ export interface components {
              * Default
              * @description The text for a tenant without its own, or one for each language.
              */
-            default: string | {
-                [key: string]: string;
-            };
+            default: unknown;
             /** Max Length */
             max_length: number;
             /**

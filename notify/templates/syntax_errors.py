@@ -8,7 +8,7 @@ import jinja2
 from notify.templates.handlebars import handlebars_hint
 from notify.templates.jinja2_internals import missing
 
-_INSIDE: Final = r"""(?:"[^"\n]*"|'[^'\n]*'|(?!\{[{%]|[}%]\}).)*+"""
+_INSIDE: Final = r"""(?:"[^"\n]*"|'[^'\n]*'|(?!\{[{%]|[}%]\}).)*"""
 _TAG: Final = re.compile(
     r"\{#.*?(?:#\}|$)|\{%-?\s*raw\b.*?(?:endraw|$)"
     rf"|(?P<open>\{{[{{%]){_INSIDE}(?P<close>[}}%]\}})?",

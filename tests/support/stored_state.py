@@ -109,8 +109,9 @@ _INDIRECT = {
     "ledger/moving.py": [],
     "ledger/partitions.py": [],
     "recovery/lost_send_ats.py": [],
-    # Its prefix is that of an id.
+    # Their prefix is that of an id.
     "web/api/sending.py": [],
+    "web/api/sequence_starts.py": [],
 }
 # Keys that are built on another key, which the patterns below do not follow.
 _DERIVED = [

@@ -18,12 +18,13 @@ DOCUMENT = json.loads((ROOT / "ops/openapi.json").read_text())
 WITHOUT_TENANTS = ("/health", "/v1/templates", "/v1/alertmanager")
 SAMPLES = TEXT | {"notifications": [TEXT], "ids": ["n"], "since": LATER, "topics": ["t"]}
 SAMPLES |= {"mime": "SGk=", "recipients": ["ada@example.com"], "texts": {}}
+SAMPLES |= {"sequences": [{"sequence": "x", "recipient": "u"}]}
 
 
 @pytest.fixture(scope="module")
 def app(site):
     scopes = [*EVERYTHING, "suppress", "suppressions", "endpoints", "secrets", "schedules"]
-    scopes += ["content", "accounts"]
+    scopes += ["content", "accounts", "usage"]
     app = Application(
         site.deployment.api_url, create_key(site.config, name="all", scopes=scopes)[1]
     )

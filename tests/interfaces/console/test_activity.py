@@ -232,7 +232,8 @@ def test_the_overview_has_ranges_and_its_charts_lead_to_the_log(page):
     expect(page.locator("tbody th span")).to_have_text(["crm:code-2", "crm:code-1", "crm:code-0"])
 
     open_when_complete("/overview?range=1w")
-    expect(card("bulk")).to_contain_text("52 sent")
+    expect(card("SMS")).to_contain_text("55 sent")
+    expect(card("bulk")).to_have_count(0)  # That is a prefix of ids, and no API key's name.
     check_page(page, "overview-week")
     with page.expect_navigation():
         card("shop").get_by_role("link", name="5 failed").click()

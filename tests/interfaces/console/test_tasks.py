@@ -330,7 +330,7 @@ def test_no_page_offers_a_resend_that_would_send_nothing(site, page):
     site.app.cancel(cancelled)
     site.endpoints.update("t-21", "main", enabled=True)
     page.goto("/tenants/t-21")
-    expect(page.locator("tr", has_text="Send now").locator("th")).to_have_text(["invoice.paid"])
+    expect(page.locator("tr", has_text="Send now").locator("th a")).to_have_text(["invoice.paid"])
     assert "All retries" not in page.inner_text("main")
 
     site.endpoints.delete("t-21", "main")
@@ -377,8 +377,8 @@ def test_no_time_at_the_edge_of_the_calendar_breaks_a_page(site):
     url = site.deployment.console_url
     with httpx.Client(base_url=url, headers={"Origin": url}, timeout=60) as http:
         for time in "9999-12-31T23:59-12:00", "0001-01-01T00:00+14:00", "9999-12-31", "0001-01-01":
-            form = {"since": time}
-            assert http.post("/tenants/t-17/endpoints/edge/resend", data=form).status_code == 303
+            resent = http.post("/tenants/t-17/endpoints/edge/resend", data={"since": time})
+            assert resent.status_code == (400 if time.startswith("9999") else 303)
             for path, name in product(
                 ("/activity", "/dead", "/replay", "/dismiss"), ("since", "until")
             ):

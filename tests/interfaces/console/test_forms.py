@@ -237,7 +237,9 @@ def test_a_double_click_back_and_an_old_tab_in_a_browser(site, browser, has_scri
         press(page, "Cancel")
         press(page, "Cancel it")
         page.go_back()
-        expect(page.locator(".notice.info")).to_contain_text(re.compile("not repeated.*Cancelled"))
+        expect(page.locator(".notice.info")).to_contain_text(
+            re.compile("not repeated.*Paused until")
+        )
     done = [action for action, _ in actions(deployment, name)]
     assert done[-3:] == ["schedule pause", "schedule resume", "cancel"] and len({*done}) == len(
         done

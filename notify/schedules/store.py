@@ -196,7 +196,13 @@ class Schedules(EntryStore):
                 and record.is_lost
                 and (lost_send_time(record.attempts) or not record.attempts)
             ):
-                put_again(self, zoned, self._identity(schedule), record)
+                try:
+                    put_again(self, zoned, self._identity(schedule), record)
+                except IdReused as error:  # Another repeat may just have stored it.
+                    (entry,) = self.read([zoned.name])
+                    stored, offset = entry.schedule, entry.position.offset
+                    if not (stored and once.is_repeat(stored, schedule, now, offset)):
+                        errors[number] = error
             else:
                 new[number] = new_entry(zoned, Position(watermark=now))
                 requests.setdefault(zoned.name, self._identity(schedule))

@@ -49,6 +49,7 @@ class SequenceHistory:
         world.site.clock.set(self.hour + HOUR / 3)
         self.shop, self.requests, self.found = ShopApplication(world), [], []
         self._people, self._cancelled = People.on(self.shop.stores, by="test"), set()
+        self._copy_due = 0
         self._has_snapshot, self._crashes = False, self.random.choice([0.1, 0.4, 0.7])
         for name, number in NUMBERS.items():
             self._people.update(name, sms=number)
@@ -91,6 +92,8 @@ class SequenceHistory:
         """The later hours at which a beat or a worker has something to do."""
         due = (each.due for each in self.items if each.stage is Stage.SCHEDULED)
         hours = {max(math.ceil(at / HOUR) * HOUR, self._beats_from) for at in due}
+        if self._copy_due and (hour := max(self._copy_due, self._beats_from)) > self.hour:
+            hours.add(hour)
         hours |= set() if self.world.has_workers else {self._workers_from}
         return {max(each, self.hour + HOUR) for each in hours}
 
@@ -175,6 +178,9 @@ class SequenceHistory:
         facts = request.group, request.person, request.role, self._time(request.at)
         self._note("requests", request.id, "again" if request.items else f"{facts}: {what}")
         call = partial(shop.start if request.steps else shop.send_at, request)
+        if any(each.stage is Stage.UNKNOWN for each in request.items):
+            # The next beat publishes this copy, which gives the dead letter its content.
+            self._copy_due = self.hour + HOUR
         try:
             survived = self._call(call, places=14 + 6 * len(request.steps))
         except (IdReused, InvalidNotification) as error:
@@ -217,7 +223,8 @@ class SequenceHistory:
         ending = self.random.choice(["acknowledged", "cancelled"])
         self._note("repeats", request.id, "twice, and at the same time makes it", ending)
         start = partial(self.shop.start, request)
-        errors = self.world.race(start, start, partial(self.shop.end, request, ending))
+        end = partial(self.shop.end, request, ending)
+        errors = self.world.race(start, start, end, stalls_at=self.random.randint(2, 12))
         self.found += [f"{request.id} is refused in a race: {each}" for each in errors]
         for each in request.items:
             if each not in request.covered_by(ending) or self.shop.has_stored(each):

@@ -19,6 +19,7 @@ from tests.simulation.sequence_model import RETENTION
 
 # Seconds in which the workers and the archiver finish all that they can.
 _SETTLING = 10
+_HEAD_START = 0.1
 
 
 class StepArrivals(Arrivals):
@@ -39,6 +40,7 @@ class SequenceWorld(BeatWorld):
     def __init__(self, site, seed):
         super().__init__(site, seed)
         self._archiver_lag, self._fault_rate, self.has_workers = 1, 0.05, True
+        self._stalling, self._stalls_in = None, 0
         self._caller, self._dies_in, self._snapshot = None, math.inf, None
         copy_path(self.settings).unlink(missing_ok=True)
 
@@ -61,8 +63,11 @@ class SequenceWorld(BeatWorld):
             raise errors[0]
         return not self._caller.is_dead
 
-    def race(self, *works):
-        """Calls each in a process of its own, while the workers wait. Returns their errors."""
+    def race(self, *works, stalls_at):
+        """Calls each in a process of its own, while the workers wait. Returns their errors.
+
+        The first one stalls at that place, and the others overtake it one after the other.
+        """
         errors, had_workers = [], self.has_workers
 
         def call(work):
@@ -72,7 +77,11 @@ class SequenceWorld(BeatWorld):
                 errors.append(error)
 
         self.set_workers(False)
-        tasks = [self.scheduler.spawn(Process("API"), partial(call, each)) for each in works]
+        tasks = [
+            self.scheduler.spawn(Process("API"), partial(call, each), after=number * _HEAD_START)
+            for number, each in enumerate(works)
+        ]
+        self._stalling, self._stalls_in = tasks[0], stalls_at
         self.scheduler.run(until=lambda: all(each.dead for each in tasks))
         self.set_workers(had_workers)
         self.faults["race with an ending"] += 1
@@ -80,6 +89,10 @@ class SequenceWorld(BeatWorld):
 
     def is_lost(self, place):
         task = self.scheduler.task
+        if task and task is self._stalling:
+            self._stalls_in -= 1
+            if self._stalls_in == 0:
+                self.scheduler.wait(5 * _HEAD_START)
         if task and task.process is self._caller and not task.process.is_dead:
             self._dies_in -= 1
             if self._dies_in < 0:

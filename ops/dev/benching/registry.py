@@ -73,7 +73,7 @@ SCENARIOS: Final = (
     Scenario("urgent", "Urgent latency", urgent.run),
     Scenario("email", "Email", emailing.run, own=emailing.own),
     Scenario("signed", "Signed HTML email", signed_email.run, own=signed_email.own),
-    Scenario("smtp", "Relaying by SMTP", smtp.run, by_default=False),
+    Scenario("smtp", "Relaying by SMTP", smtp.run, by_default=False, paired=smtp.compare),
     Scenario("render", "Rendering HTML", rendering.run, own=rendering.own),
     Scenario("publish", "Publishing", publishing.run),
     Scenario("outbox", "The outbox", outbox.run, by_default=False),

@@ -5,6 +5,7 @@ import smtplib
 import sqlite3
 import time
 from base64 import encodebytes
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
@@ -12,13 +13,14 @@ from functools import partial
 from typing import Final
 
 from benching.children import ending
-from benching.comparing import digest, each_once
+from benching.comparing import check_alike, digest, each_once
 from benching.deliveries import SECONDS
 from benching.mailing import SESSIONS
 from benching.meters import Sampler, family_cpu_seconds, memory_mb
 from benching.ours import READY
 from benching.peers.postfix import relaying
-from benching.rounds import Contestant, alternate
+from benching.rounds import Contestant, alternate, shown
+from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Figure, Findings, Run
 from benching.waiting import until
@@ -38,6 +40,11 @@ AIMS: Final = (
 _CLIENTS: Final = 8
 _AT_ONCE: Final = 10
 _WARM_UP: Final = 64
+_USUAL_BYTES: Final = 6_750
+# The names of the compared emails, with their bytes, and by how much their number is divided.
+_COMPARED: Final = {"Emails of 7 kB": (_USUAL_BYTES, 1), "Emails of 200 kB": (200_000, 5)}
+_TARGETS: Final = {"a00493f2": 0.75}
+_TURNS: Final = 5
 _HEAD: Final = (
     "From: Shop <shop@example.com>\r\nTo: {id}@example.com\r\nSubject: Your order\r\n"
     "Date: Fri, 1 Jan 2027 12:00:00 +0000\r\nMessage-ID: <{id}>\r\nMIME-Version: 1.0\r\n"
@@ -92,23 +99,11 @@ class RelayUnderTest:
         return digest(sorted({each.partition(b"\n\n")[2] for each in self._post.contents()}))
 
     def cpu(self, _number: int) -> Run:
-        count = self._stage.sizes.mails
-        before = {name: family_cpu_seconds(pid) for name, pid in self.processes.items()}
-        begun = time.monotonic()
-        self.relay(count, _body(6_750), _CLIENTS)
-        seconds = time.monotonic() - begun
-        used = {
-            name: (family_cpu_seconds(pid) - before[name]) / count * 1e6
-            for name, pid in self.processes.items()
-        }
-        parts = [Figure(name=name, unit="µs each", value=each) for name, each in used.items()]
-        figures = (
-            Figure(name="CPU", unit="µs each", value=sum(used.values())),
-            Figure(name="Rate", unit="per second", value=count / seconds),
-            *(parts if len(parts) > 1 else ()),
-        )
-        facts = {"ids": "each once", "payload": self.arrived(), "counted at": "smtp-sink"}
-        return Run(figures=figures, facts={"count": count, **facts})
+        (run,) = _in_turns([self], self._stage.sizes.mails, _USUAL_BYTES, turns=1)
+        return run
+
+    def cpu_seconds(self) -> dict[str, float]:
+        return {name: family_cpu_seconds(pid) for name, pid in self.processes.items()}
 
     def memory(self) -> Run:
         """The highest rise of the resident memory of the API and the worker, and of each server."""
@@ -125,6 +120,33 @@ class RelayUnderTest:
         self.arrived()
         added = {name: each.peak - before[name] for name, each in samplers.items()}
         return Run(figures=tuple(Figure(name=k, unit="MB more", value=v) for k, v in added.items()))
+
+
+def _in_turns(relays: Sequence[RelayUnderTest], count: int, size: int, turns: int) -> list[Run]:
+    """Each relay gets so many emails. Its CPU time is counted only in its own turns."""
+    body, count = _body(size), count // turns * turns
+    used, seconds = {each: Counter[str]() for each in relays}, dict.fromkeys(relays, 0.0)
+    payloads = {}
+    for relay in [*relays] * turns:
+        before, begun = relay.cpu_seconds(), time.monotonic()
+        relay.relay(count // turns, body, _CLIENTS)
+        seconds[relay] += time.monotonic() - begun
+        used[relay].update(relay.cpu_seconds())
+        used[relay].subtract(before)
+        payloads[relay] = relay.arrived()
+
+    def run_of(relay: RelayUnderTest) -> Run:
+        micros = {name: each / count * 1e6 for name, each in used[relay].items()}
+        parts = [Figure(name=name, unit="µs each", value=each) for name, each in micros.items()]
+        figures = (
+            Figure(name="CPU", unit="µs each", value=sum(micros.values())),
+            Figure(name="Rate", unit="per second", value=count / seconds[relay]),
+            *(parts if len(parts) > 1 else ()),
+        )
+        facts = {"ids": "each once", "payload": payloads[relay], "counted at": "smtp-sink"}
+        return Run(figures=figures, facts={"count": count, **facts})
+
+    return [run_of(each) for each in relays]
 
 
 @contextmanager
@@ -157,6 +179,23 @@ def _notify(stage: Stage) -> Iterator[RelayUnderTest]:
         relay = RelayUnderTest(stage, ports["smtp"], processes, key, settle)
         relay.relay(_WARM_UP, _body(100), _CLIENTS)
         yield relay
+
+
+def compare(here: Stage, there: Stage) -> Findings:
+    """Both sites run at once, and take turns, so that a drift in speed affects them alike."""
+    commit = there.checkout.name
+    runs: dict[str, tuple[Run, ...]] = defaultdict(tuple)
+    with _notify(here) as ours, _notify(there) as theirs:
+        for number in range(1, here.sizes.rounds + 1):
+            for name, (size, divisor) in _COMPARED.items():
+                results = _in_turns([ours, theirs], here.sizes.mails // divisor, size, _TURNS)
+                found = dict(zip((name, f"{name} at {commit}"), results, strict=True))
+                check_alike({who: each.facts for who, each in found.items()})
+                for who, each in found.items():
+                    runs[who] += (each,)
+                    say(f"  {number}  {who:<34} {shown(each)}")
+    aims = (Aim(of=each, to=f"{each} at {commit}", most=_TARGETS.get(commit)) for each in _COMPARED)
+    return Findings(runs=runs, aims=tuple(aims))
 
 
 def run(stage: Stage) -> Findings:

@@ -22,6 +22,21 @@ from notify.ledger.admissions import Allowance, IdUse
 from notify.recipients import canonical
 
 
+def submit_finished(
+    services: IntakeServices, key: ApiKey, email: FinishedEmail, trace: str | None
+) -> list[Submission]:
+    """Returns a submission for each recipient. It asks no server.
+
+    Raises ``InvalidNotification``, ``NotAllowed`` or ``ConfigError``.
+    """
+    requests = requests_of(email, services.settings, keeps_from=_keeps_from(key, services.settings))
+    check_burst(len(requests), key, per_token=_per_token(email))
+    if email.id is None:
+        first_id = {FIRST_ID_LABEL: full_id(key, requests[0].id)}
+        requests[1:] = (replace(each, labels={**each.labels, **first_id}) for each in requests[1:])
+    return _submit(services, key, requests, trace)
+
+
 def accept_finished(
     services: IntakeServices,
     key: ApiKey,
@@ -29,19 +44,12 @@ def accept_finished(
     trace: str | None,
     was_sent_otherwise: Callable[[Submission], bool],
 ) -> tuple[list[Submission], Allowance | None]:
-    """Returns a submission for each recipient, and what is left of the key's rate. It blocks.
+    """Accepts what ``submit_finished`` returns. Also returns what is left of the key's rate.
 
-    ``Submission.state`` raises the error of one that was not accepted. An email that is invalid
-    raises ``InvalidNotification``, ``NotAllowed`` or ``ConfigError`` here. If the id is taken,
-    ``was_sent_otherwise`` says whether that was the same email, sent as fields.
+    It blocks. ``Submission.state`` raises the error of one that was not accepted. If the id is
+    taken, ``was_sent_otherwise`` says whether that was the same email, sent as fields.
     """
-    requests = requests_of(email, services.settings, keeps_from=_keeps_from(key, services.settings))
-    per_token = 1 if email.id is None else RECIPIENTS_PER_TOKEN
-    check_burst(len(requests), key, per_token=per_token)
-    if email.id is None:
-        first_id = {FIRST_ID_LABEL: full_id(key, requests[0].id)}
-        requests[1:] = (replace(each, labels={**each.labels, **first_id}) for each in requests[1:])
-    submissions = _submit(services, key, requests, trace)
+    submissions, per_token = submit_finished(services, key, email, trace), _per_token(email)
     publishing = partial(publish, services, key.name)
     admissions = services.stores.admissions
     allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
@@ -56,6 +64,10 @@ def accept_finished(
     for each in submissions:
         each.notification = None
     return submissions, allowance
+
+
+def _per_token(email: FinishedEmail) -> int:
+    return 1 if email.id is None else RECIPIENTS_PER_TOKEN
 
 
 def _submit(

@@ -9,9 +9,11 @@ from notify.config.api_keys import ApiKey
 from notify.core.labels import InternalLabels
 from notify.intake.accepting import Submission
 from notify.intake.finished import FinishedEmail
-from notify.intake.finished_accepting import accept_finished
+from notify.intake.finished_accepting import accept_finished, submit_finished
+from notify.intake.keyed_requests import accept_requests
 from notify.ledger.admissions import Allowance
 from notify.lookup.status import look_up
+from notify.web.api.grouping import GroupCommit
 from notify.web.services import Services
 
 # An email takes several times its size for each recipient until RabbitMQ has it. So the large ones
@@ -19,6 +21,8 @@ from notify.web.services import Services
 _LARGE: Final = 2**20
 _LARGE_THREADS: Final = ThreadPoolExecutor(1, thread_name_prefix="large-emails")
 _SMALL_THREADS: Final = ThreadPoolExecutor(32, thread_name_prefix="emails")
+# Checking an email of up to so many bytes does not stall the event loop.
+_CHECKED_INLINE: Final = 16_384
 
 
 async def accept_email(
@@ -30,6 +34,25 @@ async def accept_email(
     was_sent = partial(_was_sent_otherwise, services)
     accepting = partial(accept_finished, services, key, email, trace, was_sent)
     return await asyncio.get_running_loop().run_in_executor(threads, accepting)
+
+
+async def accept_relayed(
+    services: Services, key: ApiKey, email: FinishedEmail, groups: GroupCommit
+) -> list[Submission]:
+    """Like ``accept_email``, for SMTP. Concurrent emails for one recipient each go out together.
+
+    As over HTTP, a group has one key and one priority.
+    """
+    if len(email.recipients) > 1 or len(email.content) > _LARGE:
+        return (await accept_email(services, key, email))[0]
+    submit = partial(submit_finished, services, key, email, None)
+    if len(email.content) <= _CHECKED_INLINE:
+        (submission,) = submit()
+    else:
+        (submission,) = await asyncio.get_running_loop().run_in_executor(_SMALL_THREADS, submit)
+    kind = key, submission.admission.priority
+    await groups.join(kind, submission, partial(accept_requests, services, key))
+    return [submission]
 
 
 def _was_sent_otherwise(services: Services, first: Submission) -> bool:

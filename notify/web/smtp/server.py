@@ -9,6 +9,7 @@ from typing import Final
 
 from notify.telemetry.logs import recurring
 from notify.telemetry.loop_lag import watch_lag
+from notify.web.api.grouping import GroupCommit
 from notify.web.services import Services
 from notify.web.smtp.session import SmtpSession
 from notify.web.smtp.tls import FollowedCertificate
@@ -39,6 +40,7 @@ class SmtpServer:
         self._connections: set[asyncio.Task[None]] = set()
         self._sessions: set[SmtpSession] = set()
         self._large_places = asyncio.Semaphore(MAX_LARGE_MESSAGES)
+        self._groups = GroupCommit()
 
     def run(self) -> None:
         # aiosmtpd's STARTTLS needs the standard library's own loop.
@@ -97,6 +99,7 @@ class SmtpServer:
         session = SmtpSession(
             self._services,
             self._large_places,
+            self._groups,
             starttls=starttls,
             needs_starttls=bool(starttls) and not self._services.settings.smtp.without_tls,
         )

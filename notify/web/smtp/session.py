@@ -20,7 +20,8 @@ from notify.intake.finished import FinishedEmail, MailLoop
 from notify.intake.finished_limits import MAX_EMAIL_BYTES, MAX_RECIPIENTS, too_large
 from notify.intake.permissions import checked_recipient
 from notify.telemetry.logs import recurring
-from notify.web.finished import accept_email
+from notify.web.api.grouping import GroupCommit
+from notify.web.finished import accept_relayed
 from notify.web.services import Services
 from notify.web.smtp.aiosmtpd_internals import AuthResult, SubmissionProtocol, unstuffed
 
@@ -60,6 +61,7 @@ class SmtpSession(SubmissionProtocol):
         self,
         services: Services,
         large_places: asyncio.Semaphore,
+        groups: GroupCommit,
         *,
         starttls: ssl.SSLContext | None,
         needs_starttls: bool,
@@ -76,7 +78,7 @@ class SmtpSession(SubmissionProtocol):
             timeout=IDLE_SECONDS,
             loop=asyncio.get_running_loop(),
         )
-        self._services, self._large_places = services, large_places
+        self._services, self._large_places, self._groups = services, large_places, groups
         self._failed_logins, self._application = 0, ""
         self._opened_at = self._replied_at = time.monotonic()
         self._is_accepting = False
@@ -205,7 +207,7 @@ class SmtpSession(SubmissionProtocol):
         # A program that speaks SMTP rarely names categories, so its headers decide.
         labels = {REQUIRED_LABEL: "true"}
         email = FinishedEmail(content=content, recipients=self.envelope.rcpt_tos, labels=labels)
-        submissions, _ = await accept_email(services, key, email)
+        submissions = await accept_relayed(services, key, email, self._groups)
         for each in submissions:
             each.state()
         services.metrics.smtp_replies.labels(key.name, "250").inc()

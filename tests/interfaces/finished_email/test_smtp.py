@@ -6,6 +6,8 @@ import shutil
 import smtplib
 import socket
 from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
+from threading import Barrier
 from uuid import uuid4
 
 import pytest
@@ -145,6 +147,28 @@ def test_a_repeat_adds_no_copy_but_equal_bytes_alone_prove_nothing(site):
     assert id_in(site.submit(nightly, cron)) != id_in(site.submit(nightly, cron))
     site.settle()
     assert [len(site.arrivals(each)) for each in (ada, bob, cron)] == [1, 2, 2]
+
+
+def test_each_of_many_concurrent_emails_gets_its_own_reply(site):
+    ada, bob, name, twice = address(), address(), f"order {uuid4()}", as_bytes(mail())
+    id_in(site.submit(mail(X_Notify_Id=name), ada))
+    others = [(mail("A line\n" * lines), address()) for lines in (1, 1, 1, 5000)]
+    emails = [(mail("Other", X_Notify_Id=name), ada), (twice, bob), (twice, bob), *others]
+    together = Barrier(len(emails), timeout=60)
+
+    def submit(email):
+        with site.connected() as client:
+            together.wait()
+            return reply_to(client, *email)
+
+    with ThreadPoolExecutor(len(emails)) as pool:
+        refused, *accepted = pool.map(submit, emails)
+    assert refused.startswith("554 5.6.0 This X-Notify-Id was used for another message")
+    assert len({*map(id_in, accepted)}) == len(others) + 1
+    for _, recipient in emails:
+        site.arrived(recipient)
+    site.settle()
+    assert {len(site.arrivals(recipient)) for _, recipient in emails} == {1}
 
 
 def test_a_repeat_of_a_failed_email_sends_nothing_and_names_its_state(site):

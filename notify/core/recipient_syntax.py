@@ -175,12 +175,19 @@ _LOCAL_SIGNS: Final = frozenset("!#$%&'*+-/=?^_`{|}~.")
 # Joiners and the middle dots that IDNA allows in their places.
 _DOMAIN_SIGNS: Final = frozenset("-\u200c\u200d\u00b7\u30fb\u0375\u05f3\u05f4")
 _IDEOGRAPHIC_STOPS: Final = re.compile("[\u3002\uff0e\uff61]")
+# Most addresses are like this, and need not be read one character at a time.
+_PLAIN_ADDRESS: Final = re.compile(
+    r"[a-z0-9][a-z0-9._+-]{0,63}@(?:(?!xn--|-)[a-z0-9-]{1,63}(?<!-)\.)+[a-z]{2,63}",
+    re.IGNORECASE | re.ASCII,
+)
 
 
 def address_problem(recipient: str) -> str | None:
     """Returns the validation error for an email address, or None."""
     if len(recipient) > _MAX_ADDRESS:
         return f"must be an email address of at most {_MAX_ADDRESS} characters"
+    if _PLAIN_ADDRESS.fullmatch(recipient):
+        return None
     local, _, domain = recipient.rpartition("@")
     if problem := _invisible_problem(recipient, len(local)):
         return problem

@@ -4,7 +4,7 @@
 ``cancelled``. Each is written once. HASH is the ``sequence_key`` of the id.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
 
 from notify.core.changes import SEQUENCES
@@ -67,26 +67,33 @@ class SequencePlans:
         """The command that reads the plan with this ``sequence_key``."""
         return Command("HMGET", self._key(key), *_FIELDS, parse=_read, read_only=True)
 
-    def add(self, plan: SequencePlan, retention: float) -> SequencePlan:
-        """Stores a plan for ``retention`` seconds after its last step, unless its id has one.
+    def add(self, plans: Sequence[SequencePlan], retention: float) -> list[SequencePlan]:
+        """Stores each plan for ``retention`` seconds after its last step, unless its id has one.
 
-        Returns the plan that is stored.
+        Returns the plans that are stored.
         """
-        kept_until = int(plan.last_due.timestamp() + retention) + 1
-        return self._write(_ADD, plan, plan.to_json(), kept_until)
+        added = [
+            self._command(
+                _ADD, each, each.to_json(), int(each.last_due.timestamp() + retention) + 1
+            )
+            for each in plans
+        ]
+        if added:
+            self._replication.confirm(self._prefix, *added)
+        return [each.reply for each in added]
 
     def end(self, plan: SequencePlan, kind: EndingKind, ending: SequenceEnding) -> SequencePlan:
         """Notes an ending, unless the plan has one of this kind or is cancelled.
 
         Returns the plan that is stored.
         """
-        return self._write(_END, plan, kind, ending.to_json(), ending.by or "notify")
+        ended = self._command(_END, plan, kind, ending.to_json(), ending.by or "notify")
+        self._replication.confirm(self._prefix, ended)
+        return ended.reply
 
-    def _write(self, script: Script, plan: SequencePlan, *arguments: Any) -> SequencePlan:
+    def _command(self, script: Script, plan: SequencePlan, *args: Any) -> Command[SequencePlan]:
         keys = log_key(self._prefix), self._key(sequence_key(plan.id))
-        written = script.command(keys, arguments, _read)
-        self._replication.confirm(self._prefix, written)
-        return written.reply or plan
+        return script.command(keys, args, lambda values: _read(values) or plan)
 
     def _key(self, key: str) -> str:
         return f"{self._prefix}:{SEQUENCES}{key}"

@@ -5,8 +5,8 @@ submits the steps again under the same ids. So it completes the sequence, and a 
 erasure that came in between covers the steps that it adds.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
@@ -37,9 +37,9 @@ class StartedSequence(NamedTuple):
     warnings: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(kw_only=True, slots=True)
 class SequenceStart:
-    """One attempt to start a sequence. Its methods block.
+    """One attempt to start a sequence, which is previewed or run once. Its methods block.
 
     ``check`` makes the checks of the steps that need a server, and sets their ``error``.
     ``on_allowance`` is told what is left of the key's rate.
@@ -51,14 +51,25 @@ class SequenceStart:
     check: Callable[[Sequence[Submission]], object]
     on_allowance: Callable[[Allowance], object] = lambda _: None
 
+    stored: SequencePlan | None = field(default=None, init=False)
+    """The plan that Redis has under the id."""
+    people: Mapping[str, Person] = field(default_factory=dict, init=False)
+    """The request's people, by their hashes."""
+    new: SequencePlan | None = field(default=None, init=False)
+    """The plan that this attempt has made, if none was stored."""
+    steps: Sequence[Submission] = field(default=(), init=False)
+    """The steps that are to be accepted."""
+    is_duplicate: bool = field(default=False, init=False)
+    result: StartedSequence | Exception | None = field(default=None, init=False)
+
     def preview(self) -> StartedSequence:
         """Like ``run``, but stores nothing. A test key sees no stored plan or person."""
-        key = self.builder.key
-        plan, people = (None, {}) if key and key.test else self._read()
-        warnings = self._warnings(people)
-        if plan is not None:
-            return StartedSequence(self._own(plan), is_duplicate=True, warnings=warnings)
-        return StartedSequence(self._plan(people, _start_time())[0], warnings=warnings)
+        if not (self.builder.key and self.builder.key.test):
+            _read([self])
+        if isinstance(self.result, Exception):
+            raise self.result
+        plan = self._own(self.stored) if self.stored else self._plan(_start_time())
+        return StartedSequence(plan, self.stored is not None, self._warnings())
 
     def run(self) -> StartedSequence:
         """Returns once every step is in RabbitMQ or on Redis's disk.
@@ -72,85 +83,69 @@ class SequenceStart:
         self.builder.scheduler.wait_for_disk()
         return result
 
-    def begin(self) -> tuple[StartedSequence, list[Submission]]:
-        """Stores the plan unless its id has one, and returns the steps that are to be accepted."""
-        plan, people = self._read()
-        warnings = self._warnings(people)
-        if plan is None:
-            new, submissions = self._plan(people, _start_time())
-            if first_start := self._earlier_start(submissions):
-                new, submissions = self._plan(people, first_start)
-            else:
-                self._take_tokens(len(submissions))
-            plan = self.stores.sequences.add(new, self.builder.settings.retention(PERSON))
-            if plan == new and not first_start:
-                return StartedSequence(plan, warnings=warnings), submissions
-        repeated = StartedSequence(self._own(plan), is_duplicate=True, warnings=warnings)
-        return repeated, self._missing_steps(plan, people)
+    def draft(self) -> None:
+        """Plans the sequence, unless its id has a plan."""
+        if self.stored is None:
+            self.new = self._plan(_start_time())
 
-    def finish(
-        self, started: StartedSequence, submissions: Sequence[Submission]
-    ) -> StartedSequence:
-        """Raises the first error of the accepted steps."""
-        for each in submissions:
+    def claim(self, taken_ids: Collection[str]) -> None:
+        """Pays for a new plan, unless the ids of its steps show that it repeats an earlier one."""
+        if taken := [each for each in self.steps if each.id in taken_ids]:
+            self.new, self.is_duplicate = self._plan(self._earlier_start(taken)), True
+        elif self.new:
+            self._take_tokens(len(self.steps))
+
+    def follow_stored(self) -> None:
+        """Takes the steps from the stored plan, unless that is this attempt's own."""
+        assert self.stored is not None
+        if self.is_duplicate or self.stored != self.new:
+            self.is_duplicate, self.steps = True, self._missing_steps(self._own(self.stored))
+        self.result = StartedSequence(self.stored, self.is_duplicate, self._warnings())
+
+    def finish(self) -> StartedSequence:
+        """Raises the first error, also of the accepted steps."""
+        assert self.result is not None
+        if isinstance(self.result, Exception):
+            raise self.result
+        for each in self.steps:
             if each.refusal and not self._was_just_ended(each):
-                raise each.refusal.with_id(started.plan.id)
-        if started.is_duplicate:
+                raise each.refusal.with_id(self.result.plan.id)
+        if self.is_duplicate:
             # A cancellation that came while a step was missing may expire before the step's time.
-            self.builder.scheduler.end_if_cancelled([each.id for each in submissions])
-        return started
+            self.builder.scheduler.end_if_cancelled([each.id for each in self.steps])
+        return self.result
 
-    def _warnings(self, people: Mapping[str, Person]) -> tuple[str, ...]:
+    def _warnings(self) -> tuple[str, ...]:
         """Names the roles of people who are not stored. They may be by the time of their step."""
         return tuple(
             f"roles.{role}: names no stored person; store them before their step is due"
             for role, id in self.builder.request.roles.items()
-            if (person := people.get(person_key(id))) and not person.stored
+            if (person := self.people.get(person_key(id))) and not person.stored
         )
-
-    def _read(self) -> tuple[SequencePlan | None, dict[str, Person]]:
-        """Reads the stored plan and the request's people, by their hashes."""
-        request, stores = self.builder.request, self.stores
-        if not stores.admissions.available:
-            raise LedgerUnavailable("Redis is not available, so the sequence cannot be stored")
-        plan = stores.sequences.get_command(sequence_key(request.id))
-        ids = request.person, *request.roles.values()
-        people = {person_key(id): stores.people.get_command(id) for id in ids}
-        restore = stores.ledger.restore.state_command()
-        stores.redis.execute(plan, restore, *people.values())
-        if plan.reply is None and restore.reply.waiting:
-            # This may repeat a request whose plan was lost, and the people's zones may be missing.
-            raise LedgerUnavailable("Redis has lost data, and is not restored yet")
-        return plan.reply, {key: each.reply for key, each in people.items()}
 
     def _own(self, plan: SequencePlan) -> SequencePlan:
         if plan.request_hash != self.builder.request.hash:
             raise IdReused(_REUSED).with_id(plan.id)
         return plan
 
-    def _plan(
-        self, people: Mapping[str, Person], start: datetime
-    ) -> tuple[SequencePlan, list[Submission]]:
-        """Plans the sequence, and checks every step. Returns those that are to be stored."""
-        plan = self.builder.plan(people, start)
+    def _plan(self, start: datetime) -> SequencePlan:
+        """Plans the sequence, and checks every step. Keeps the ``steps`` that are to be stored."""
+        plan = self.builder.plan(self.people, start)
         submissions = [self.builder.submit(plan, step) for step in plan.steps]
         self.check(submissions)
         for each in submissions:
             if each.error:
                 raise each.error.with_id(plan.id)
         stored = zip(plan.steps, submissions, strict=True)
-        return plan, [submission for step, submission in stored if not step.overdue]
+        self.steps = [submission for step, submission in stored if not step.overdue]
+        return plan
 
-    def _earlier_start(self, submissions: Sequence[Submission]) -> datetime | None:
-        """Returns the start of the same request, if a step's note shows one. Raises ``IdReused``.
+    def _earlier_start(self, taken: Sequence[Submission]) -> datetime:
+        """Returns the start of the same request, from its plan or notes. Raises ``IdReused``.
 
         That request may be running right now, or Redis may have lost its plan.
         """
         admissions, id = self.stores.admissions, self.builder.request.id
-        uses = admissions.reserve([(each.admission, False) for each in submissions])
-        taken = [each for each, use in zip(submissions, uses, strict=True) if use is IdUse.CONFLICT]
-        if not taken:
-            return None
         if plan := self.stores.sequences.get(id):
             return self._own(plan).started_at
         notes = admissions.notes(each.id for each in taken)
@@ -167,9 +162,9 @@ class SequenceStart:
             if allowance.granted < count:
                 raise rate_exceeded(key, allowance)
 
-    def _missing_steps(self, plan: SequencePlan, people: Mapping[str, Person]) -> list[Submission]:
+    def _missing_steps(self, plan: SequencePlan) -> list[Submission]:
         """Builds the steps of a stored plan again, as far as they could still be sent."""
-        erased = {key for key, each in people.items() if each.erased_since(plan.started_at)}
+        erased = {key for key, each in self.people.items() if each.erased_since(plan.started_at)}
         now, retention = site_now() + _MARGIN, self.builder.settings.retention(PERSON)
         submissions = [
             self.builder.submit(plan, step)
@@ -189,24 +184,94 @@ class SequenceStart:
 
 
 def store_sequences(starts: Sequence[SequenceStart]) -> list[StartedSequence | Exception]:
-    """Like ``run`` for each start of one key, with the round trips for their steps shared.
+    """Like ``run`` for each start of one key, with the round trips of new sequences shared.
 
     The results are safe only after ``wait_for_disk``, also those of repeats.
     """
-    begun: list[tuple[StartedSequence, list[Submission]] | Exception] = []
-    for start in starts:
-        # After an outage, each of the others would wait for the same timeout.
-        is_down = begun and type(begun[-1]) is LedgerUnavailable
-        begun.append(begun[-1] if is_down else attempt(start.begin))
-    steps = [step for each in begun if not isinstance(each, Exception) for step in each[1]]
-    if steps:
+    try:
+        for group in _with_distinct_ids(starts):
+            _store_plans(group)
+    except LedgerUnavailable as error:  # Each of the others would wait for the same timeout.
+        for each in starts:
+            each.result = each.result or error
+    if steps := [step for e in starts if isinstance(e.result, StartedSequence) for step in e.steps]:
         first, admissions = starts[0], starts[0].stores.admissions
         key, scheduler = first.builder.key, first.builder.scheduler
         accept(steps, key, admissions, first.publish, scheduler, rate_limited=False, waits=False)
-    return [
-        each if isinstance(each, Exception) else attempt(partial(start.finish, *each))
-        for start, each in zip(starts, begun, strict=True)
-    ]
+    return [attempt(each.finish) for each in starts]
+
+
+def _with_distinct_ids(starts: Sequence[SequenceStart]) -> Iterator[list[SequenceStart]]:
+    """Begins a new group at each repeated id, so that a repeat finds the first one's plan."""
+    group: dict[str, SequenceStart] = {}
+    for each in starts:
+        if each.builder.request.id in group:
+            yield [*group.values()]
+            group = {}
+        group[each.builder.request.id] = each
+    yield [*group.values()]
+
+
+def _store_plans(starts: Sequence[SequenceStart]) -> None:
+    """Gives each start its ``result``. Raises ``LedgerUnavailable``."""
+    _together(starts, _read)
+    _singly(starts, SequenceStart.draft)
+    taken_ids = set[str]()
+    _together(starts, lambda planned: taken_ids.update(_taken_ids(planned)))
+    _singly(starts, lambda each: each.claim(taken_ids))
+    _together(starts, _add_plans)
+    _singly(starts, SequenceStart.follow_stored)
+
+
+def _together(
+    starts: Sequence[SequenceStart], work: Callable[[Sequence[SequenceStart]], object]
+) -> None:
+    """Works on those without a result. After an error it tries each alone, and notes its own."""
+    pending = [each for each in starts if each.result is None]
+    if pending and isinstance(error := attempt(partial(work, pending)), Exception):
+        if type(error) is LedgerUnavailable:
+            raise error
+        if len(pending) == 1:
+            pending[0].result = error
+        else:
+            _singly(pending, lambda each: work([each]))
+
+
+def _singly(starts: Sequence[SequenceStart], work: Callable[[SequenceStart], object]) -> None:
+    for each in starts:
+        _together([each], lambda alone: work(*alone))
+
+
+def _read(starts: Sequence[SequenceStart]) -> None:
+    """Reads the stored plans and the requests' people."""
+    stores, requests = starts[0].stores, [each.builder.request for each in starts]
+    if not stores.admissions.available:
+        raise LedgerUnavailable("Redis is not available, so the sequence cannot be stored")
+    plans = [stores.sequences.get_command(sequence_key(each.id)) for each in requests]
+    ids = [(each.person, *each.roles.values()) for each in requests]
+    people = {id: stores.people.get_command(id) for own in ids for id in own}
+    restore = stores.ledger.restore.state_command()
+    stores.redis.execute(*plans, restore, *people.values())
+    for start, plan, own in zip(starts, plans, ids, strict=True):
+        start.stored, start.people = plan.reply, {person_key(id): people[id].reply for id in own}
+        if plan.reply is None and restore.reply.waiting:
+            # This may repeat a request whose plan was lost, and the people's zones may be missing.
+            start.result = LedgerUnavailable("Redis has lost data, and is not restored yet")
+
+
+def _taken_ids(starts: Sequence[SequenceStart]) -> set[str]:
+    """Returns the ids of the planned steps that were used with another time or other content."""
+    steps = [step for each in starts for step in each.steps]
+    uses = starts[0].stores.admissions.reserve([(each.admission, False) for each in steps])
+    return {each.id for each, use in zip(steps, uses, strict=True) if use is IdUse.CONFLICT}
+
+
+def _add_plans(starts: Sequence[SequenceStart]) -> None:
+    first, new = starts[0], [(each, each.new) for each in starts if each.new]
+    retention = first.builder.settings.retention(PERSON)
+    stored = first.stores.sequences.add([plan for _, plan in new], retention)
+    for (start, _), plan in zip(new, stored, strict=True):
+        start.stored = plan
 
 
 def attempt(work: Callable[[], _T]) -> _T | Exception:

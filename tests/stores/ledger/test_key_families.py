@@ -131,7 +131,7 @@ def start_sequence(stores, id):
     now = datetime.now(UTC)
     steps = (PlannedStep(name="ask", workflow="ask", at=now),)
     values = {"sequence": "s", "started_at": now, "request_hash": "d1", "person": OWNER}
-    stores.sequences.add(SequencePlan(id=id, steps=steps, **values), 600)
+    stores.sequences.add([SequencePlan(id=id, steps=steps, **values)], 600)
 
 
 def fill_every_family(stores, driver):

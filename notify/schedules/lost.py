@@ -17,7 +17,8 @@ from notify.schedules.schedule import Misfire, Schedule
 from notify.schedules.storage.entry import Position, new_entry
 from notify.schedules.storage.entry_store import EntryStore
 
-_IN_USE: Final = "id: is in use, for another time or with other content"
+IN_USE: Final = "id: is in use, for another time or with other content"
+WAS_CANCELLED: Final = "id: was cancelled, and stays used; take another"
 
 
 def _check_time(record: LedgerEntry, at: datetime) -> None:
@@ -25,7 +26,7 @@ def _check_time(record: LedgerEntry, at: datetime) -> None:
     requested = lost_send_time(record.attempts)
     edited = read_time(record.details.get("labels", {}).get("planned"))
     if requested and at not in (requested, edited):
-        raise IdReused(_IN_USE)
+        raise IdReused(IN_USE)
 
 
 def put_again(
@@ -35,14 +36,14 @@ def put_again(
     assert schedule.at is not None
     _check_time(record, schedule.at)
     if not schedules.ledger.is_lost_request(record.id, request.content_hash, request.request_hash):
-        raise IdReused(_IN_USE)
+        raise IdReused(IN_USE)
     overdue = (site_now() - schedule.at).total_seconds()
     if overdue > 0 and not schedule.is_step:  # A step's grace is long already.
         schedule = schedule.evolve(misfire=Misfire(grace=int(schedule.misfire.grace + overdue)))
     accepted_at = datetime.fromisoformat(record.first_queued)
     entry = new_entry(schedule, Position(watermark=accepted_at))
     if entry.after(schedules.stops([entry]))[0].score is None:
-        raise IdReused("id: was cancelled, and stays used; take another")
+        raise IdReused(WAS_CANCELLED)
     schedules.write_request(entry, request)
     schedules.ledger.reopen_lost(record.id)
     # A cancellation that came while it was lost may expire before its time.

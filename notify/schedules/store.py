@@ -40,7 +40,7 @@ from notify.redis_client.durability import check_can_keep
 from notify.schedules import once
 from notify.schedules.editing import after_edit
 from notify.schedules.ending import without_cancelled
-from notify.schedules.lost import put_again
+from notify.schedules.lost import IN_USE, WAS_CANCELLED, put_again
 from notify.schedules.publishing import prepare_accepted
 from notify.schedules.recurrence import RULES, TICK
 from notify.schedules.schedule import AUDIENCE, Schedule, notification, occurrence_id, read_schedule
@@ -185,11 +185,11 @@ class Schedules(EntryStore):
         for name, version in {(e.template or "", e.rendered.version) for e in runs if e.rendered}:
             self._keep_workflow(name, version)
         errors: list[IdReused | None] = [None] * len(planned)
-        new, requests = dict[int, Entry](), dict[str, RequestIdentity]()
+        new, requests, refused = dict[int, Entry](), dict[str, RequestIdentity](), list[int]()
         for number, zoned in enumerate(self.in_persons_zones(schedules)):
             (schedule, now), record = planned[number], records.get(zoned.name)
             if record and record.step and record.step.reason == Reason.CANCELLED:
-                errors[number] = IdReused("id: was cancelled, and stays used; take another")
+                errors[number] = IdReused(WAS_CANCELLED)
             # An erasure deletes the history.
             elif (
                 record
@@ -199,21 +199,21 @@ class Schedules(EntryStore):
                 try:
                     put_again(self, zoned, self._identity(schedule), record)
                 except IdReused as error:  # Another repeat may just have stored it.
-                    (entry,) = self.read([zoned.name])
-                    stored, offset = entry.schedule, entry.position.offset
-                    if not (stored and once.is_repeat(stored, schedule, now, offset)):
-                        errors[number] = error
+                    errors[number] = error
+                    refused.append(number)
             else:
                 new[number] = new_entry(zoned, Position(watermark=now))
                 requests.setdefault(zoned.name, self._identity(schedule))
         written = self.write(new.values(), replicated=True, event="started", requests=requests)
-        taken = [number for number, was_free in zip(new, written, strict=True) if not was_free]
-        for number, entry in zip(taken, self.read([new[each].name for each in taken]), strict=True):
-            if entry.score is None and not entry.meta:  # It has just been fired or cancelled.
-                continue
+        refused += (number for number, was_free in zip(new, written, strict=True) if not was_free)
+        entries = self.read([schedules[each].name for each in refused])
+        for number, entry in zip(refused, entries, strict=True):
             stored, offset = entry.schedule, entry.position.offset
-            if stored is None or not once.is_repeat(stored, *planned[number], offset):
-                errors[number] = IdReused("id: is in use, for another time or with other content")
+            if stored and once.is_repeat(stored, *planned[number], offset):
+                errors[number] = None
+            # Without an entry, the one that took its name has just been fired or cancelled.
+            elif entry.score is not None or entry.meta:
+                errors[number] = errors[number] or IdReused(IN_USE)
         return errors
 
     def end_if_cancelled(self, ids: Sequence[str]) -> None:

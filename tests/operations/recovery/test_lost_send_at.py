@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from unittest.mock import patch
 
 import pytest
 from sqlalchemy import select
@@ -15,6 +16,7 @@ from notify.core.labels import SEQUENCE_LABEL
 from notify.core.logged_send_at import SEND_ATS
 from notify.directory.restore.snapshots import snapshot_mark
 from notify.errors import IdReused, InvalidInput
+from notify.ledger import Ledger
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.recipients import hash_recipient
 from notify.recovery.evidence import gather, keep
@@ -317,3 +319,30 @@ def test_the_copy_of_another_host_brings_back_what_has_ended_as_lost(site, sched
 
     assert recover(site) == {}
     assert status(site, "exported")["state"] == "scheduled"
+
+
+@on_sqlite
+def test_a_lost_request_is_refused_alone_and_not_if_another_repeat_has_stored_it(site, schedules):
+    def planned(id, body="Hello"):
+        values = {"channel": "sms", "recipient": PHONE, "body": body, "at": LATER}
+        return schedules.read_once(id, values, None, now), now
+
+    for id in ("changed", "overtaken", "both"):
+        schedules.send_at(sms(id), LATER)
+    lose_redis(site)
+    assert set(recover(site).values()) == {"end_lost"}
+    now, is_lost_request, others = datetime.now(UTC), Ledger.is_lost_request, ["overtaken", "both"]
+
+    def after_another_repeat(ledger, id, *hashes):
+        if id in others:
+            others.remove(id)
+            schedules.put_once(*planned(id))
+        return is_lost_request(ledger, id, *hashes)
+
+    requests = planned("changed", "Hi"), planned("overtaken"), planned("both", "Hi"), planned("new")
+    with patch.object(Ledger, "is_lost_request", after_another_repeat):
+        errors = schedules.put_all_once(requests)
+
+    assert [isinstance(each, IdReused) for each in errors] == [True, False, True, False]
+    assert (others, schedules.names()) == ([], ["both", "new", "overtaken"])
+    assert schedules.get("both").schedule.body == "Hello"

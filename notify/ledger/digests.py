@@ -6,7 +6,7 @@ the next one. Both report how old their write is, because Redis may still lose a
 """
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Any, Final, NamedTuple, Self
@@ -156,7 +156,17 @@ class DigestStore:
 
         Returns None if the item has not joined a digest, or Redis has lost that.
         """
-        return _read_membership(self._redis.run(scripts.MEMBERSHIP, (), (self._prefix, item_id)))
+        return self.memberships([item_id]).get(item_id)
+
+    def memberships(self, item_ids: Iterable[str]) -> dict[str, Membership]:
+        """Like ``membership``, for those that have one, in one round trip."""
+        reads = {
+            id: scripts.MEMBERSHIP.command((), (self._prefix, id), _read_membership)
+            for id in item_ids
+        }
+        if reads:
+            self._redis.execute(*reads.values())
+        return {id: each.reply for id, each in reads.items() if each.reply}
 
     def items(self, id: str) -> list[dict[str, Any]]:
         """Returns the variables of a digest's items, oldest first."""

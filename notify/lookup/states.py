@@ -1,10 +1,10 @@
 """Derives notifications' own states and cancellations, without reading their families."""
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from notify.archive import ArchivedLetter
 from notify.core.conditions import without_conditions
@@ -23,6 +23,18 @@ from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
 
 
+class KnownFacts(NamedTuple):
+    """What the stores know of a notification, apart from its cancellations."""
+
+    id: str
+    evidence: StatusEvidence
+    record: LedgerEntry | None
+    entry: Entry | None
+    accepted: Callable[[], AcceptedAs | None]
+    details: Details
+    recipient_key: str
+
+
 def look_up_states(
     ids: Collection[str],
     archived: Callable[[Collection[str]], Iterable[NotificationRecord]],
@@ -38,7 +50,7 @@ def look_up_states(
     notes, claimed = ledger.admissions(ids), ledger.records(ids)
     records = {each.id: each for each in archived([*claimed])} if claimed else {}
 
-    def state_of(id: str) -> State | None:
+    def facts_of(id: str) -> KnownFacts:
         live, note = claimed.get(id), notes.get(id)
         record, entry = records.get(id) if live else None, entries[id] if id in scheduled else None
         evidence = StatusEvidence(
@@ -50,46 +62,45 @@ def look_up_states(
         details = known_details(record, live, note, entry, None)
         accepted = partial(known_acceptance, id, details, live, entry, note, None)
         key = next((each.recipient_key for each in (record, note) if each), "")
-        evidence, *_ = with_cancellation(
-            id,
-            evidence,
-            ledger,
-            record=live,
-            entry=entry,
-            accepted=accepted,
-            details=details,
-            key=key,
-        )
-        return derive_state(evidence)
+        return KnownFacts(id, evidence, live, entry, accepted, details, key)
 
-    return {id: state_of(id) for id in ids}
+    found = add_cancellations([*map(facts_of, ids)], ledger)
+    return {id: derive_state(evidence) for id, (evidence, *_) in zip(ids, found, strict=True)}
 
 
 def first_covering(found: Iterable[Cancellation], accepted: AcceptedAs) -> Cancellation | None:
     return next((each for each in found if each.covers_accepted(accepted)), None)
 
 
-def with_cancellation(
-    id: str,
-    evidence: StatusEvidence,
-    ledger: Ledger,
-    *,
-    record: LedgerEntry | None,
-    entry: Entry | None,
-    accepted: Callable[[], AcceptedAs | None],
-    details: Details,
-    key: str,
-) -> tuple[StatusEvidence, Cancellation | None, Membership | None]:
-    """Adds to the evidence whether a cancellation will stop the notification."""
-    is_run = record and (record.state == State.ROUTED or record.queue.startswith(f"{PERSON}."))
-    membership = ledger.digests.membership(id) if is_run else None
-    state, cancellation = derive_state(evidence), None
-    if membership and state in (State.ROUTED, *PENDING_STATES):
-        cancellation = _item_cancellation(id, membership, ledger)
-        evidence = replace(evidence, in_digest=True)
-    elif state in (None, *PENDING_STATES) or (record and record.is_lost):
-        cancellation = _pending_cancellation(id, ledger, record, entry, accepted(), details, key)
-    return replace(evidence, cancelled=cancellation is not None), cancellation, membership
+def add_cancellations(
+    known: Sequence[KnownFacts], ledger: Ledger
+) -> list[tuple[StatusEvidence, Cancellation | None, Membership | None]]:
+    """Adds to the evidence of each notification whether a cancellation will stop it."""
+    memberships = ledger.digests.memberships(e.id for e in known if e.record and _is_run(e.record))
+    items, pending = dict[str, Membership](), dict[str, list[str]]()
+    for each in known:
+        state = derive_state(each.evidence)
+        if each.id in memberships and state in (State.ROUTED, *PENDING_STATES):
+            items[each.id] = memberships[each.id]
+        elif state in (None, *PENDING_STATES) or (each.record and each.record.is_lost):
+            pending[each.id] = _selectors_of(each)
+    in_force = ledger.cancellations(*set().union(*pending.values())) if pending else {}
+
+    def judged(facts: KnownFacts) -> tuple[StatusEvidence, Cancellation | None, Membership | None]:
+        id, evidence, cancellation = facts.id, facts.evidence, None
+        if id in items:
+            cancellation = _item_cancellation(id, items[id], ledger)
+            evidence = replace(evidence, in_digest=True)
+        elif id in pending:
+            cancellation = _pending_cancellation(facts, pending[id], in_force, ledger)
+        evidence = replace(evidence, cancelled=cancellation is not None)
+        return evidence, cancellation, memberships.get(id)
+
+    return [*map(judged, known)]
+
+
+def _is_run(record: LedgerEntry) -> bool:
+    return record.state == State.ROUTED or record.queue.startswith(f"{PERSON}.")
 
 
 def known_details(
@@ -152,22 +163,22 @@ def known_acceptance(
     return AcceptedAs.queued(id, details.labels, at) if at else None
 
 
+def _selectors_of(facts: KnownFacts) -> list[str]:
+    """What a notification can be cancelled by, as far as that is known without its message."""
+    details, schedule = facts.details, facts.entry and facts.entry.schedule
+    own = selectors(facts.id, details.template, details.labels or {}, facts.recipient_key)
+    return own + schedule_selectors(schedule) if schedule else own
+
+
 def _pending_cancellation(
-    id: str,
-    ledger: Ledger,
-    record: LedgerEntry | None,
-    entry: Entry | None,
-    accepted: AcceptedAs | None,
-    details: Details,
-    recipient_key: str,
+    facts: KnownFacts, own: Sequence[str], in_force: Mapping[str, Cancellation], ledger: Ledger
 ) -> Cancellation | None:
-    """Finds a cancellation by what is known of a notification without its message."""
-    own = selectors(id, details.template, details.labels or {}, recipient_key)
-    if entry and entry.schedule:
-        own += schedule_selectors(entry.schedule)
+    """``in_force`` has the cancellations of its ``own`` selectors, and perhaps others."""
+    id, record, accepted = facts.id, facts.record, facts.accepted()
+    stored = {name: each for name, each in in_force.items() if name in own}
     # Of an entry of 0.2 that the archive does not have, only the hashes of these are known.
-    only_hashes = record and record.tags and details.labels is None
-    stored = ledger.cancellations() if only_hashes else ledger.cancellations(*own)
+    if record and record.tags and facts.details.labels is None:
+        stored = ledger.cancellations()
     if accepted is None:
         by_id = (each for each in stored.values() if each.selector in selectors(id, None, {}))
         return next((each for each in by_id if each.kind != APPLICATION), None)

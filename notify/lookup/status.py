@@ -35,10 +35,11 @@ from notify.lookup.second_tries import remark_on_tries, without_stopped_try
 from notify.lookup.secrecy import exclusion_of
 from notify.lookup.sources import StorySources, read_sources
 from notify.lookup.states import (
+    KnownFacts,
+    add_cancellations,
     first_covering,
     known_acceptance,
     known_details,
-    with_cancellation,
 )
 from notify.lookup.story import Reader, Story
 from notify.lookup.waits import WaitReason, wait_of
@@ -162,16 +163,11 @@ def _derive_story(sources: StorySources, stores: Stores) -> Story:
     id, ledger, record, entry = sources.id, sources.ledger, sources.record, sources.entry
     admission, delay = sources.admission, sources.delay
     details = known_details(record, ledger, sources.note or delay, entry, sources.row)
-    evidence, cancellation, membership = with_cancellation(
-        id,
-        sources.evidence,
-        stores.ledger,
-        record=ledger,
-        entry=entry,
-        accepted=partial(known_acceptance, id, details, ledger, entry, admission, delay),
-        details=details,
-        key=sources.recipient_key,
+    accepted = partial(known_acceptance, id, details, ledger, entry, admission, delay)
+    known = KnownFacts(
+        id, sources.evidence, ledger, entry, accepted, details, sources.recipient_key
     )
+    ((evidence, cancellation, membership),) = add_cancellations([known], stores.ledger)
     state = derive_state(evidence)
 
     earlier = [each for each in sources.records if each.generation != sources.generation]

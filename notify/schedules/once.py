@@ -10,10 +10,12 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from pydantic import ValidationError
+from pydantic_core import from_json
 
 from notify.config import Settings
 from notify.config.types import describe_error
 from notify.config.zone_rules import same_local_time
+from notify.core.exact_json import parse_json
 from notify.core.labels import (
     SECRET_LABEL,
     InternalLabels,
@@ -168,10 +170,15 @@ def resumed(schedule: Schedule, now: datetime) -> Schedule:
     return schedule.evolve(paused=False, at=due, expires_after=left)
 
 
-def with_origin(schedule: Schedule, origin: Mapping[str, Any]) -> Schedule:
-    """Adds the ``ORIGIN_FIELDS`` that were stored beside a schedule. Raises ``ValidationError``."""
-    stored = {key: origin[key] for key in ORIGIN_FIELDS if key in origin}
-    return Schedule.model_validate(schedule.to_dict() | stored)
+def with_origin(text: str, origin: Mapping[str, Any]) -> Schedule:
+    """Reads a schedule's stored form, with the ``ORIGIN_FIELDS`` that were stored beside it.
+
+    Raises ``ValueError`` and ``TypeError``.
+    """
+    values = from_json(text) | {key: origin[key] for key in ORIGIN_FIELDS if key in origin}
+    if "data" in values:  # Its numbers keep their digits.
+        values["data"] = parse_json(text)["data"]
+    return Schedule.model_validate(values)
 
 
 def _rendering(built: Notification, source: SendRequest | Schedule) -> Rendering | None:

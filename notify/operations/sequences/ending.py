@@ -5,14 +5,12 @@ notes the ending last, so one that has an ending has no such step left. Function
 ``LedgerUnavailable``.
 """
 
-from collections.abc import Iterable
 from datetime import UTC
-from typing import Final
+from typing import Any, Final
 
 from notify.core.sequence_replies import AnsweredStep
 from notify.core.sequences import (
     AcknowledgedBy,
-    PlannedStep,
     SequenceEnding,
     SequencePlan,
     SequenceState,
@@ -25,6 +23,7 @@ from notify.operations.cancelling.full_redis import unless_full
 from notify.schedules.ending import end_each_cancelled
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.sequences import EndingKind
 
 ACKNOWLEDGEMENT: Final = "an acknowledgement"
 """The author of the cancellations that an acknowledgement makes. It is stored."""
@@ -46,16 +45,11 @@ def acknowledge(
     The first acknowledgement is the one that is kept. It is also stored during a cancellation that
     can be lifted. Raises ``SequenceCancelled`` for any other.
     """
-    status = check_acknowledgeable(plan, stores, schedules)
+    is_covered = check_acknowledgeable(plan, stores, schedules).state is SequenceState.CANCELLED
     if plan.acknowledged:
         return plan
-    stopped = (each for each in plan.steps if not each.even_if_acknowledged)
-    _stop(plan, stopped, stores, schedules, by=ACKNOWLEDGEMENT)
-    now, is_covered = stores.ledger.now().astimezone(UTC), status.state is SequenceState.CANCELLED
-    ending = SequenceEnding(
-        at=now, by=by, how=how, step=step, while_cancelled=is_covered, reply=reply
-    )
-    plan = stores.sequences.end(plan, "acknowledged", ending)
+    facts = {"how": how, "by": by, "step": step, "reply": reply}
+    plan = _end(plan, "acknowledged", ACKNOWLEDGEMENT, stores, schedules, is_covered, **facts)
     if not plan.acknowledged:
         raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
     return plan
@@ -65,9 +59,7 @@ def cancel_sequence(
     plan: SequencePlan, stores: Stores, schedules: Schedules, *, by: str
 ) -> SequencePlan:
     """Cancels every step, and returns the plan afterwards. The id stays used."""
-    _stop(plan, (each for each in plan.steps if not plan.stopped_by(each)), stores, schedules, by)
-    ending = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by)
-    return stores.sequences.end(plan, "cancelled", ending)
+    return _end(plan, "cancelled", by, stores, schedules, by=by)
 
 
 def end_by_reply(answered: AnsweredStep, reply: str, stores: Stores, schedules: Schedules) -> None:
@@ -77,10 +69,9 @@ def end_by_reply(answered: AnsweredStep, reply: str, stores: Stores, schedules: 
         acknowledge(plan, stores, schedules, how=how, step=step, reply=reply)
         return
     is_covered = check_acknowledgeable(plan, stores, schedules).state is SequenceState.CANCELLED
-    _stop(plan, (e for e in plan.steps if not plan.stopped_by(e)), stores, schedules, _DECLINE)
-    now = stores.ledger.now().astimezone(UTC)
-    ending = SequenceEnding(at=now, how=how, step=step, while_cancelled=is_covered, reply=reply)
-    stores.sequences.end(plan, "cancelled", ending)
+    _end(
+        plan, "cancelled", _DECLINE, stores, schedules, is_covered, how=how, step=step, reply=reply
+    )
 
 
 def check_acknowledgeable(
@@ -99,17 +90,32 @@ def is_cancelled(plan: SequencePlan, stores: Stores, schedules: Schedules) -> bo
     return status.state is SequenceState.CANCELLED
 
 
-def _stop(
-    plan: SequencePlan, steps: Iterable[PlannedStep], stores: Stores, schedules: Schedules, by: str
-) -> None:
-    """Cancels steps, the latest first, and deletes the content of those that wait."""
-    ordered = sorted((e for e in steps if not e.overdue), key=lambda e: e.at, reverse=True)
-    ledger, due = stores.ledger, {plan.step_id(each): each.at for each in ordered}
-    made = cancel_ids(due, ledger, stores.settings, by=by)
+def _end(
+    plan: SequencePlan,
+    kind: EndingKind,
+    author: str,
+    stores: Stores,
+    schedules: Schedules,
+    while_cancelled: bool = False,
+    **ending: Any,
+) -> SequencePlan:
+    """Cancels the steps, the latest first, deletes the content of those that wait, and notes the
+    ending. ``author`` is that of the cancellations, and ``ending`` has the ending's own fields."""
+    steps = [
+        each
+        for each in sorted(plan.steps, key=lambda each: each.at, reverse=True)
+        if not (each.overdue or plan.stopped_by(each))
+        if kind == "cancelled" or not each.even_if_acknowledged
+    ]
+    ledger, due = stores.ledger, {plan.step_id(each): each.at for each in steps}
+    made = cancel_ids(due, ledger, stores.settings, by=author)
     entries = schedules.read([*made])
     with unless_full([]):
         stored = (each for each in entries if each.schedule)
         end_each_cancelled(schedules, stored, lambda entry: made[entry.name])
-    for id in (each.name for each in entries if not each.schedule):
-        if joined := ledger.digests.membership(id):
-            leaves_its_digest(id, joined, ledger, dry_run=False)
+    for id, joined in ledger.digests.memberships(e.name for e in entries if not e.schedule).items():
+        leaves_its_digest(id, joined, ledger, dry_run=False)
+    noted = SequenceEnding(
+        at=ledger.now().astimezone(UTC), while_cancelled=while_cancelled, **ending
+    )
+    return stores.sequences.end(plan, kind, noted)

@@ -408,9 +408,10 @@ def parse_entry(name: str, row: Any, score: float | None) -> Entry:
     try:
         position = Position.decode(meta)
         kwargs = json.loads(definition)["kwargs"]
-        schedule = Schedule.from_json(kwargs["schedule"])
         if "rendered_from" in kwargs:
-            schedule = once.with_origin(schedule, json.loads(kwargs["rendered_from"]))
+            schedule = once.with_origin(kwargs["schedule"], json.loads(kwargs["rendered_from"]))
+        else:
+            schedule = Schedule.from_json(kwargs["schedule"])
         if "trace" in kwargs:
             schedule = schedule.evolve(trace=kwargs["trace"])
         if "days" in kwargs:

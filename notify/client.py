@@ -8,7 +8,8 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from email.message import Message as EmailMessage
-from typing import TYPE_CHECKING, Any, Final, Self
+from importlib import import_module
+from typing import Any, Final, Self
 
 from notify.broker import Outgoing, Publisher
 from notify.broker.publisher import AtHand
@@ -28,9 +29,7 @@ from notify.intake.events import as_event
 from notify.intake.finished import FinishedEmail, requests_of
 from notify.intake.request import TIMING
 from notify.recipients import load_numbering_plans
-
-if TYPE_CHECKING:
-    from notify.templates import Templates
+from notify.templates import Templates
 
 _SEND_FILES_EVERY: Final = 60.0
 
@@ -57,14 +56,13 @@ class Client:
     def __init__(self, settings: Settings, *, publisher: Publisher | None = None) -> None:
         self._settings = settings
         self._publisher = publisher or Publisher(settings.broker)
-        self._templates = self._open_templates()
         self._files_sent: dict[tuple[str, str | None], float] = {}
         # Not in the first send: a fork during an import in another thread can hang the child.
+        self._templates = self._open_templates()
         load_numbering_plans()
 
-    def _open_templates(self) -> "Templates | None":
-        from notify.templates import Templates
-
+    def _open_templates(self) -> Templates | None:
+        import_module("notify.templates.template")
         return Templates(self._settings.templates)
 
     def send(self, notification: Notification, *, timeout: float | None = None) -> str:

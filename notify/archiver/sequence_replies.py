@@ -27,6 +27,7 @@ from notify.stores import Stores
 from notify.stores.erasure_check import require_all_erasures
 from notify.stores.reply_owners import with_tenant
 from notify.telemetry.logs import event
+from notify.templates.directory import is_marked_secret
 
 log = logging.getLogger(__name__)
 
@@ -58,9 +59,6 @@ def answer_sequence(reply: ReplyText, stores: Stores, end: EndSequence) -> None:
     messages, is_complete = _messages_before(reply, stores)
     if not (ids := {each.sequence for each in messages if each.sequence}):
         return
-    # The import is lazy, because templates take 5 MB, and most archivers never read one.
-    from notify.templates.directory import is_marked_secret
-
     is_marked = cache(lambda name: is_marked_secret(stores.settings.templates, name))
 
     def is_secret(record: NotificationRecord) -> bool:

@@ -36,7 +36,7 @@ from notify.ledger.cancellations import (
     SCHEDULE,
     Cancellation,
 )
-from notify.lookup.sequence_timeline import plans_named
+from notify.lookup.sequence_plans import plans_named
 from notify.lookup.short_ids import look_up_prefixed
 from notify.operations.cancelling import by_selector
 from notify.operations.cancelling.by_selector import CancelRequest

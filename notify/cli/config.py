@@ -21,7 +21,8 @@ from notify.providers.http.libcurl import libcurl_problems
 from notify.providers.push.key_check import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
-from notify.templates.directory import Templates, check_templates, condition_warnings
+from notify.templates.checks import check_templates, condition_warnings
+from notify.templates.directory import Templates
 from notify.templates.secret_warnings import secret_warnings
 from notify.worker.stopping import stop_problem
 from notify.workflows.checks import check_workflows, workflow_warnings

@@ -15,7 +15,7 @@ from notify.core.segments import count
 from notify.core.times import duration
 from notify.recipients import mask
 from notify.tables import Layout
-from notify.templates.template import CONTENT_FIELDS
+from notify.templates.folder import CONTENT_FIELDS
 
 _SHOWN_CHARACTERS: Final = 1000
 

@@ -32,8 +32,9 @@ from notify.errors import (
     UsageError,
 )
 from notify.intake.sequences.request import SequenceRequest
+from notify.lookup.sequence_plans import plans_named
 from notify.lookup.sequence_status import find_plan, sequence_status, status_at_start
-from notify.lookup.sequence_timeline import plans_named, timeline_of
+from notify.lookup.sequence_timeline import timeline_of
 from notify.operations.sequences import ending
 from notify.operations.sequences.starting import start_sequence
 from notify.schedules.store import Schedules

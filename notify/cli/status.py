@@ -5,7 +5,6 @@ from typing import Any
 import click
 
 from notify.cli.context import FAILED, Context, by_option, json_option, pass_context, show
-from notify.cli.sequence import show_sequence
 from notify.core.labels import InternalLabels
 from notify.lookup.content import (
     content_lines,
@@ -15,7 +14,7 @@ from notify.lookup.content import (
 )
 from notify.lookup.provider_waits import all_obstacles
 from notify.lookup.replies import replies_to
-from notify.lookup.sequence_timeline import plans_named
+from notify.lookup.sequence_plans import plans_named
 from notify.lookup.short_ids import look_up_prefixed, read_id
 from notify.lookup.standstills import Standstills
 from notify.lookup.status import look_up
@@ -55,6 +54,8 @@ def status(command: click.Context, context: Context, id: str, reveal: bool, as_j
         story = Standstills(stores, schedules).added_to(story)
     plans = plans_named(id, stores)
     if plans and not (story.state or others or plans[1:]):
+        from notify.cli.sequence import show_sequence
+
         show_sequence(context, plans[0], as_json=as_json)
         return
     queues = possible_queues(story, context.stores)

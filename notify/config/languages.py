@@ -2,10 +2,14 @@
 
 import re
 from collections.abc import Collection
+from contextlib import suppress
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from notify.errors import InvalidNotification
+
+if TYPE_CHECKING:
+    from babel import Locale
 
 _TAG: Final = re.compile(r"[a-z]{2,3}(?:-[a-z0-9]{1,8}){0,7}")
 _PARTS: Final = re.compile(r"([a-z]+)(?:-([a-z]{4})\b)?(?:-([a-z]{2}|[0-9]{3})\b)?", re.IGNORECASE)
@@ -101,3 +105,15 @@ def _split(tag: str) -> tuple[str, str, str]:
     found = _PARTS.match(tag.replace("_", "-"))
     language, script, region = found.groups("") if found else ("", "", "")
     return language.lower(), script.title(), region.upper()
+
+
+@lru_cache(maxsize=512)
+def find_locale(language: str) -> "Locale | None":
+    """The locale of a tag or of its nearest shorter form, or None if Babel has neither."""
+    # Babel takes a while to import.
+    from babel import Locale, UnknownLocaleError
+
+    for tag in fallbacks(language):
+        with suppress(UnknownLocaleError, ValueError):
+            return Locale.parse(tag, sep="-")
+    return None

@@ -47,7 +47,8 @@ from notify.doctor.checks import (
 from notify.errors import ConfigError, NotifyError, Unavailable
 from notify.providers.http.libcurl import libcurl_problems
 from notify.providers.push.key_check import push_key_problems
-from notify.templates.directory import Templates, check_templates, condition_warnings
+from notify.templates.checks import check_templates, condition_warnings
+from notify.templates.directory import Templates
 from notify.workflows.checks import check_workflows
 
 _Facts = TypeVar("_Facts")

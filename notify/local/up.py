@@ -45,7 +45,8 @@ from notify.local.servers.ports import LOOPBACK, reserve
 from notify.local.servers.private import lock_directory
 from notify.local.servers.programs import USUAL_STATISTICS_MS
 from notify.stores import Stores, provision
-from notify.templates.directory import Templates, check_templates, condition_warnings
+from notify.templates.checks import check_templates, condition_warnings
+from notify.templates.directory import Templates
 from notify.testing.sandbox import Sandbox
 from notify.upgrade.steps import convert_stored_data
 from notify.workflows.checks import check_workflows, workflow_warnings

@@ -38,7 +38,6 @@ from notify.core.push import PUSH_FIELDS
 from notify.core.runs import EVENT, without_quiet_waits
 from notify.core.status import StatusEvidence, derive_state, is_interruption, may_have_arrived
 from notify.core.times import utc
-from notify.delivery.forecast import run_forecast
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.ledger import LedgerEntry
@@ -338,6 +337,9 @@ def _is_spared(content: Mapping[str, Any], suppression: Suppression, stores: Sto
 
 def _has_usable_address(run: Mapping[str, Any], stores: Stores) -> bool:
     """A run is stopped by the suppressions of its person's addresses, which its letter lacks."""
+    # This loads the router, which the status of most notifications does not need.
+    from notify.delivery.forecast import run_forecast
+
     with suppress(InvalidNotification):
         return not run_forecast(Notification.from_dict(run), stores).reason
     return False

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from itertools import islice
 from typing import Any, Final
@@ -11,14 +11,13 @@ from typing import Any, Final
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, has_phone_numbers, recipient_kind
-from notify.core.conditions import without_conditions
 from notify.core.kinds import Kind
 from notify.core.labels import PERSON_LABEL, InternalLabels
 from notify.core.notification import ID_PATTERN
 from notify.core.person import Person, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.core.record import NotificationRecord
-from notify.core.runs import PERSON, without_quiet_waits
+from notify.core.runs import PERSON
 from notify.core.sequences import SequencePlan
 from notify.core.times import in_words
 from notify.directory.suppressions import Suppression
@@ -29,12 +28,8 @@ from notify.lookup.directory_matches import DirectoryMatches, match_directory
 from notify.lookup.identities import Identities, identities_of
 from notify.lookup.readings import LABEL, check_understood, may_be_national_number, readings
 from notify.lookup.replies import ReplyList, replies_from
-from notify.lookup.sequence_timeline import (
-    SequenceTimeline,
-    plans_among,
-    plans_named,
-    timeline_of,
-)
+from notify.lookup.sequence_plans import plans_among, plans_named
+from notify.lookup.sequence_timeline import SequenceTimeline, timeline_of
 from notify.lookup.short_ids import archived_with_prefix, look_up_prefixed
 from notify.lookup.status import look_up
 from notify.lookup.story import Story
@@ -454,17 +449,3 @@ def how_long_kept(settings: Settings) -> str:
         return "Sent notifications are not recorded here; only those that failed can be found."
     kept = in_words(settings.archive.keep_sent)
     return f"Sent notifications are kept for {kept}, failed ones as long as their dead letters."
-
-
-def record_facts(record: NotificationRecord) -> dict[str, Any]:
-    """A record for JSON, without the hash, from which a phone number could be worked out."""
-    facts = asdict(record) | {
-        "run": InternalLabels(record.labels).run,
-        "labels": dict(without_conditions(record.labels)),
-        "attempts": without_quiet_waits(record.attempts, record.channel),
-    }
-    del facts["moved"], facts["route"], facts["segments"], facts["country"]
-    del facts["second_try_until"], facts["is_second_try"], facts["is_unsent"]
-    for each in (facts, *facts["copies"]):
-        del each["recipient_key"]
-    return facts

@@ -13,7 +13,8 @@ from notify.directory.suppressions import Suppression
 from notify.errors import LedgerUnavailable
 from notify.lookup.agenda import AgendaItem, WaitingRun
 from notify.lookup.directory_matches import cause_facts
-from notify.lookup.find import Found, record_facts, sequences_in
+from notify.lookup.find import Found, sequences_in
+from notify.lookup.record_facts import record_facts
 from notify.lookup.replies import RecordedReply
 from notify.lookup.sequence_timeline import SequenceTimeline
 from notify.lookup.standstills import Standstills

@@ -6,6 +6,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from notify.config.languages import find_locale
 from notify.core.history import STEP_ENDINGS, Cause, HistoryEvent, read_history
 from notify.core.record import State
 from notify.core.runs import HistoryKind
@@ -13,7 +14,6 @@ from notify.core.status import DEAD_STATES, SENT_STATES
 from notify.core.times import read_time
 from notify.lookup.story import RunEvent, Story
 from notify.stores import Stores
-from notify.templates.formats import find_locale
 
 
 def run_timeline(run: Story, stores: Stores) -> list[RunEvent]:

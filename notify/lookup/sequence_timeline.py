@@ -1,19 +1,16 @@
 """A sequence as one timeline, for the commands and the console. Functions raise ``Unavailable``."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from notify.core.labels import InternalLabels
-from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import Reason
 from notify.core.record import Result, State
 from notify.core.sequences import (
     PlannedStep,
     SequenceEnding,
     SequencePlan,
-    sequence_key,
 )
 from notify.core.times import utc
 from notify.lookup.sequence_status import (
@@ -22,14 +19,11 @@ from notify.lookup.sequence_status import (
     StepStatus,
     sequence_status,
 )
-from notify.lookup.short_ids import with_prefixes
 from notify.lookup.status import look_up_many
 from notify.lookup.story import Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 
-MAX_SHOWN: Final = 5
-"""A list shows so many sequences, because each step is looked up."""
 _REMARKS: Final[Mapping[str | None, str]] = {
     StepReason.OVERDUE: "its time had passed when the sequence started",
     StepReason.ACKNOWLEDGED: "the sequence was acknowledged",
@@ -67,20 +61,6 @@ class SequenceTimeline:
         for each in self.events:
             outcome = ": ".join(filter(None, (each.title, each.state, each.remark)))
             yield f"  {utc(each.at)}  {outcome}"
-
-
-def plans_named(text: str, stores: Stores) -> list[SequencePlan]:
-    """Returns the plan with this id, or else those that have it behind an application's name."""
-    if not ID_PATTERN.fullmatch(text):
-        return []
-    plans = _plans([text, *with_prefixes(text, stores)], stores)
-    return [each for each in plans if each.id == text] or plans
-
-
-def plans_among(labels: Iterable[Mapping[str, str] | None], stores: Stores) -> list[SequencePlan]:
-    """Returns the plans of the first few sequences that notifications with these labels are in."""
-    ids = dict.fromkeys(filter(None, (InternalLabels(each).sequence for each in labels)))
-    return _plans([*ids][:MAX_SHOWN], stores)
 
 
 def timeline_of(plan: SequencePlan, stores: Stores, schedules: Schedules) -> SequenceTimeline:
@@ -139,10 +119,3 @@ def _author(plan: SequencePlan, ending: SequenceEnding) -> str:
     if answered:
         return f" by {ending.how}, at step {answered.name}{_audience(answered)}"
     return f" by {ending.by}" if ending.by else ""
-
-
-def _plans(ids: Sequence[str], stores: Stores) -> list[SequencePlan]:
-    reads = [stores.sequences.get_command(sequence_key(id)) for id in ids]
-    if reads:
-        stores.redis.execute(*reads)
-    return [each.reply for each in reads if each.reply]

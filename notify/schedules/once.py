@@ -48,7 +48,7 @@ from notify.schedules.schedule import (
     read_schedule,
 )
 from notify.templates import Templates
-from notify.templates.template import CONTENT_FIELDS
+from notify.templates.folder import CONTENT_FIELDS
 
 ORIGIN_FIELDS: Final = ("template", "variables", "language", "rendered")
 """The fields of a rendered schedule that only say where its content came from."""

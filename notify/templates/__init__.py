@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final
 from notify.core.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from notify.templates.directory import Templates, check_templates
+    from notify.templates.checks import check_templates
+    from notify.templates.directory import Templates
     from notify.templates.template import RenderedContent, Template
     from notify.templates.variables import Variable
 
@@ -24,7 +25,7 @@ _HOMES: Final = {
     "Template": "notify.templates.template",
     "Templates": "notify.templates.directory",
     "Variable": "notify.templates.variables",
-    "check_templates": "notify.templates.directory",
+    "check_templates": "notify.templates.checks",
 }
 
 if not TYPE_CHECKING:

@@ -1,31 +1,27 @@
-"""The templates below a directory: finds them, follows their edits, and checks them."""
+"""The templates below a directory: finds them, and follows their edits."""
 
 import logging
 import re
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from itertools import product
 from pathlib import Path
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from notify.config.toml_files import parse_toml
-from notify.core.channels import CHANNEL_SPECS
-from notify.core.notification import Notification
-from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.telemetry.logs import recurring
-from notify.templates.folder import DECLARATION, SHARED, WORKFLOW, entries, read_sources, read_text
-from notify.templates.samples import SAMPLE_PERSON, SAMPLE_TENANT, SAMPLE_URL
-from notify.templates.template import Template
-from notify.templates.workflow import DigestContent
+from notify.templates.folder import DECLARATION, entries, read_sources, read_text
+
+if TYPE_CHECKING:
+    from notify.templates.template import Template
 
 log = logging.getLogger(__name__)
 
 READ_AGAIN_AFTER: Final = 1.0
 """Seconds until the API or a worker notices an edit."""
-_NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
+TEMPLATE_NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
 
 
 class Templates:
@@ -38,18 +34,18 @@ class Templates:
     def names(self) -> list[str]:
         """Returns the names of all templates, valid or not."""
         found = entries(self._directory)
-        return [path.name for path in found if path.is_dir() and _NAME.fullmatch(path.name)]
+        return [path.name for path in found if path.is_dir() and TEMPLATE_NAME.fullmatch(path.name)]
 
-    def get(self, name: str) -> Template:
+    def get(self, name: str) -> "Template":
         """Returns a template. It is never read again, so a process uses one version of it.
 
         Raises ``InvalidNotification`` if it does not exist, and ``ConfigError`` if it is invalid.
         """
         if name not in self._loaded:
-            if not (_NAME.fullmatch(name) and (self._directory / name).is_dir()):
+            if not (TEMPLATE_NAME.fullmatch(name) and (self._directory / name).is_dir()):
                 known = ", ".join(self.names()) or "none"
                 raise InvalidNotification("template", f"there is no such template; known: {known}")
-            self._loaded[name] = Template(self._directory / name)
+            self.replace(name, None)
         return self._loaded[name]
 
     def is_secret(self, name: str) -> bool:
@@ -59,11 +55,17 @@ class Templates:
         except (ConfigError, InvalidNotification):
             return is_marked_secret(self._directory, name)
 
-    def replace(self, name: str, texts: Mapping[str, str]) -> None:
-        """Makes ``get`` return the version with these files. Raises ``ConfigError``."""
+    def replace(self, name: str, texts: Mapping[str, str] | None) -> None:
+        """Makes ``get`` return the version with these files, or with those in its folder.
+
+        Raises ``ConfigError``.
+        """
+        # Jinja takes 5 MB, and many processes and commands never render anything.
+        from notify.templates.template import Template
+
         self._loaded[name] = Template(self._directory / name, texts)
 
-    def with_template(self, template: Template) -> "Templates":
+    def with_template(self, template: "Template") -> "Templates":
         """Returns the same templates, except for the one of this name."""
         other = Templates(self._directory)
         other._loaded = self._loaded | {template.name: template}
@@ -84,7 +86,7 @@ class FollowedTemplates(Templates):
         self.problems: dict[str, Sequence[str]] = {}
         """Why the current files of a template are not in use."""
 
-    def get(self, name: str) -> Template:
+    def get(self, name: str) -> "Template":
         if self._is_stale(name):
             with self._reading:
                 if self._is_stale(name):  # Another thread may have read it meanwhile.
@@ -134,89 +136,11 @@ def is_marked_secret(directory: Path, name: object) -> bool:
 
     A file that cannot be read counts as marked, so that a typing error reveals nothing.
     """
-    if not (isinstance(name, str) and _NAME.fullmatch(name)):  # any publisher can write the name
+    # Any publisher can write the name.
+    if not (isinstance(name, str) and TEMPLATE_NAME.fullmatch(name)):
         return False
     path = directory / name / DECLARATION
     try:
         return path.exists() and parse_toml(read_text(path)).get("secret", False) is not False
     except (OSError, ValueError):
         return True
-
-
-def check_templates(directory: Path, templates: Templates | None = None) -> list[str]:
-    """Loads every template, renders it with its samples, and returns all problems.
-
-    Several checks share their work through the directory's ``templates``.
-    """
-    problems, templates = list[str](), templates or Templates(directory)
-    for path in entries(directory):
-        if path.name == SHARED:
-            continue
-        if not path.is_dir() or not _NAME.fullmatch(path.name):
-            problems.append(f"{path}: must be a folder whose name has only a-z, 0-9, '_' and '-'")
-            continue
-        try:
-            template = templates.get(path.name)
-        except ConfigError as error:
-            problems.extend(error.problems)
-        else:
-            problems += [each for each in template.layout_problems() if each not in problems]
-            problems.extend(f"{path}: {case}: {error}" for case, error in try_samples(template))
-            problems.extend(f"{path / WORKFLOW}: {each}" for each in try_conditions(template))
-    return problems
-
-
-def condition_warnings(directory: Path, templates: Templates | None = None) -> Iterator[str]:
-    """Yields the likely mistakes in the conditions and comparisons of the valid templates."""
-    found, templates = list[str](), templates or Templates(directory)
-    for name in templates.names():
-        with suppress(ConfigError):
-            found += templates.get(name).warnings()
-    yield from dict.fromkeys(found)  # several templates may use one shared file
-
-
-def try_conditions(template: Template) -> Iterator[str]:
-    """Yields the problems of the workflow's conditions: by their form, and with the samples."""
-    yield from template.conditions.errors()
-    for each in template.preview_conditions():
-        if each.error:
-            yield f"{each.key}.if: with the samples, {each.error}"
-
-
-def try_samples(template: Template) -> Iterator[tuple[str, InvalidNotification]]:
-    """Renders each channel in each language with all samples, then with the required ones only.
-
-    Yields a description of each case that fails, and its error.
-    """
-    required = {n: value for n, value in template.samples.items() if template.variables[n].required}
-    needs_tenant = template.workflow and template.workflow.requires_tenant
-    least_tenant = Tenant(id=SAMPLE_TENANT.id) if needs_tenant else None
-    seen = set()
-    for language, channel in product((None, *template.languages), template.channels):
-        for values, description in (
-            (template.samples, "its samples"),
-            (required, "the required samples"),
-        ):
-            try:
-                full = values is template.samples
-                rendered = template.render(
-                    channel,
-                    values,
-                    language=language,
-                    preferences_url=SAMPLE_URL if full else "",
-                    digest=DigestContent(items=[values] * 2, count=3) if full else None,
-                    person=SAMPLE_PERSON if full else None,
-                    tenant=SAMPLE_TENANT if full else least_tenant,
-                )
-                Notification(
-                    channel=channel,
-                    recipient=CHANNEL_SPECS[channel].recipient.example,
-                    **rendered.fields,
-                )
-            except InvalidNotification as error:
-                # Languages that fall back to the same files would repeat the problem.
-                if (channel, str(error)) not in seen:
-                    where = f"{channel} in {language}" if language else channel
-                    yield f"{where} with {description}", error
-                seen.add((channel, str(error)))
-                break

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from notify.config.languages import read_language
+from notify.config.languages import find_locale, read_language
 from notify.core.channels import CHANNEL_SPECS
+from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.errors import ConfigError
-from notify.templates.formats import find_locale
 
 DECLARATION: Final = "template.toml"
 WORKFLOW: Final = "workflow.toml"
@@ -24,6 +24,8 @@ CONTENT: Final = sorted(
         if name
     }
 )
+CONTENT_FIELDS: Final = ("subject", "body", "html", "link", "data", *PROVIDER_TEMPLATE_FIELDS)
+"""The fields of a notification that a template can produce."""
 # What editors, archivers and file managers leave behind.
 _LEFTOVER: Final = re.compile(
     r"\..*|.*~|#.*#|~\$.*|.*\.(?:bak|orig|rej|save(?:\.\d+)?|sw[op]|tmp)|.*\WZone\.Identifier"

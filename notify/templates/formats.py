@@ -5,18 +5,16 @@ Babel takes a while to import, so it is loaded only when a language or a named s
 
 import re
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import date, datetime, tzinfo
 from decimal import ROUND_HALF_UP, Decimal
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from jinja2 import TemplateRuntimeError, pass_context
 from jinja2.runtime import Context
 
-from notify.config.languages import fallbacks
+from notify.config.languages import find_locale
 from notify.config.zonenames import zone
 from notify.templates.links import unmark
 
@@ -47,17 +45,6 @@ class FormatOptions:
 
 OPTIONS: Final = ContextVar[FormatOptions]("format_options")
 """Set during a rendering. Imported macros do not see a template's context, but they see this."""
-
-
-@lru_cache(maxsize=512)
-def find_locale(language: str) -> "Locale | None":
-    """The locale of a tag or of its nearest shorter form, or None if Babel has neither."""
-    from babel import Locale, UnknownLocaleError
-
-    for tag in fallbacks(language):
-        with suppress(UnknownLocaleError, ValueError):
-            return Locale.parse(tag, sep="-")
-    return None
 
 
 def text_direction(language: str | None) -> str:

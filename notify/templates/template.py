@@ -15,6 +15,7 @@ from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_vali
 from notify.config import zonenames
 from notify.config.languages import (
     fallbacks,
+    find_locale,
     is_same_language,
     matches,
     read_language,
@@ -25,7 +26,6 @@ from notify.config.types import Duration, Strict, describe_error, root_causes
 from notify.core.channels import has_phone_numbers, has_segments
 from notify.core.fitting import largest_fitting
 from notify.core.person import Person
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.tenant import Tenant
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
@@ -33,8 +33,16 @@ from notify.templates.condition_mistakes import QUOTED_NUMBER, lines_ordering_qu
 from notify.templates.conditions import ConditionResult, WorkflowConditions
 from notify.templates.environment import OutputTooLong, RenderingError, TemplateEnvironment
 from notify.templates.finishing import finish
-from notify.templates.folder import DECLARATION, SHARED, WORKFLOW, folder_of, read_folder, read_text
-from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
+from notify.templates.folder import (
+    CONTENT_FIELDS,
+    DECLARATION,
+    SHARED,
+    WORKFLOW,
+    folder_of,
+    read_folder,
+    read_text,
+)
+from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, text_direction
 from notify.templates.layouts import unused_parts
 from notify.templates.packing import pack, version_of
 from notify.templates.profiles import person_values, tenant_values
@@ -59,8 +67,6 @@ from notify.templates.wording import (
 from notify.templates.workflow import PREFERENCES_URL, PROFILES, DigestContent, Workflow
 
 _Model = TypeVar("_Model", bound=Strict)
-CONTENT_FIELDS: Final = ("subject", "body", "html", "link", "data", *PROVIDER_TEMPLATE_FIELDS)
-"""The fields of a notification that a template can produce."""
 _LONGEST_LIFETIME: Final = 366 * 86400
 _ONE_LINE_FILES: Final = ("subject.txt", "title.txt")
 # Every template can use these without declaring them.

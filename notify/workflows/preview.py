@@ -10,7 +10,7 @@ from notify.core.times import duration_text
 from notify.recipients import mask
 from notify.stores import Stores
 from notify.templates.conditions import ConditionError
-from notify.templates.template import CONTENT_FIELDS
+from notify.templates.folder import CONTENT_FIELDS
 from notify.templates.workflow import DigestRule
 from notify.workflows.conditions import answer_of, matching_digest
 from notify.workflows.digests import due_time

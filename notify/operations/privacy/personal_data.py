@@ -36,7 +36,7 @@ from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import LedgerEntry
 from notify.lookup.dead_letters import export_facts
 from notify.lookup.directory_matches import cause_facts
-from notify.lookup.find import record_facts
+from notify.lookup.record_facts import record_facts
 from notify.lookup.replies import replies_among
 from notify.lookup.story import copy_status
 from notify.operations.consent import erase_history, history

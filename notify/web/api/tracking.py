@@ -15,9 +15,9 @@ from notify.errors import InvalidInput, LedgerUnavailable, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.ledger.cancellations import LABEL
 from notify.lookup import listing
-from notify.lookup.find import record_facts
 from notify.lookup.identities import identities_of
 from notify.lookup.readings import check_label_names
+from notify.lookup.record_facts import record_facts
 from notify.lookup.status import look_up
 from notify.lookup.story import Story
 from notify.lookup.unclaimed import has_unseen, held_for

@@ -45,7 +45,7 @@ from notify.lookup.run_outcome import (
     unwanted_remarks,
 )
 from notify.lookup.secrecy import is_secret_letter, is_secret_story
-from notify.lookup.sequence_timeline import plans_named
+from notify.lookup.sequence_plans import plans_named
 from notify.lookup.short_ids import look_up_prefixed
 from notify.lookup.standstills import Standstills
 from notify.lookup.status import look_up

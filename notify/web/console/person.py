@@ -29,7 +29,8 @@ from notify.lookup.find import addressed_records, how_long_kept, plain_messages
 from notify.lookup.identities import identities_of
 from notify.lookup.replies import replies_from
 from notify.lookup.run_outcome import concerning_failures, needs_action
-from notify.lookup.sequence_timeline import plans_among, timeline_of
+from notify.lookup.sequence_plans import plans_among
+from notify.lookup.sequence_timeline import timeline_of
 from notify.lookup.standstills import Standstills
 from notify.lookup.status import look_up_many
 from notify.lookup.story import Story

@@ -115,4 +115,4 @@ def test_an_archiver_starts_without_the_templates() -> None:
     code = "import sys, notify.archiver.process; print(*sys.modules)"
     found = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())
     assert "notify.archiver.sequence_replies" in found
-    assert found.isdisjoint({"jinja2", "notify.templates"})
+    assert found.isdisjoint({"jinja2", "notify.templates.template"})

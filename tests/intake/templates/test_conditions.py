@@ -8,7 +8,7 @@ from notify import InvalidNotification, Notification
 from notify.batches.recipient_file import FileFormat, open_recipient_file
 from notify.intake import SendRequest, build
 from notify.templates import Templates, check_templates
-from notify.templates.directory import condition_warnings
+from notify.templates.checks import condition_warnings
 from notify.workflows.checks import longest_run
 from tests.support.cli.running import offline
 from tests.support.workflows.people_site import write_workflow

@@ -66,3 +66,15 @@ def test_one_notification_loads_neither_the_archive_nor_the_schedules() -> None:
     assert {"notify.client", "notify.broker"} <= found
     needless = {"alembic", "celery", "jinja2", "redbeat", "redis", "rich", "sqlalchemy"}
     assert found & (needless | {"notify.batches", "notify.schedules", "notify.archive"}) == set()
+
+
+def test_a_status_loads_neither_templates_nor_an_http_client() -> None:
+    found = loaded("import notify.cli.status")
+    assert "notify.lookup.status" in found
+    assert found & {"celery", "jinja2", "requests", "rich", "notify.workflows.router"} == set()
+
+
+def test_a_client_loads_templates_before_its_first_send() -> None:
+    """A fork during an import in another thread can hang the child."""
+    found = loaded("from notify import Client, Settings\nClient(Settings())")
+    assert {"jinja2", "phonenumbers"} <= found

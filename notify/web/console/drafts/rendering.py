@@ -9,7 +9,7 @@ from typing import Any, NotRequired, TypedDict
 from notify.config.zone_rules import load_zone
 from notify.core.exact_json import json_writer
 from notify.errors import ConfigError, InvalidNotification
-from notify.templates.directory import try_conditions, try_samples
+from notify.templates.checks import try_conditions, try_samples
 from notify.templates.environment import RenderingError
 from notify.templates.folder import WORKFLOW
 from notify.templates.samples import SAMPLE_URL

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, Final
 
 from notify.batches.batch import Row
@@ -103,7 +104,7 @@ def _column_name(heading: str) -> str | None:
     return f"{prefix}.{plain_name(name) if prefix in ('var', 'to') else trim(name)}"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, kw_only=True)
 class RowBuilder:
     """Builds the rows of one batch. ``defaults`` fill empty cells, by column.
 
@@ -115,6 +116,10 @@ class RowBuilder:
     notation: Notation = field(default_factory=Notation)
     templates: Templates | None = None
     settings: Settings | None = None
+
+    @cached_property
+    def _defaults(self) -> dict[str, Any]:
+        return _nest(self.defaults)
 
     def row(self, source: TableRow) -> Row:
         """A row without an id gets ``batch:line``."""
@@ -133,7 +138,7 @@ class RowBuilder:
 
     def _values(self, source: TableRow) -> dict[str, Any]:
         """The row in a notification's JSON form, with the defaults filled in."""
-        defaults = _nest(self.defaults)
+        defaults = self._defaults
         own = _nest(_read_object(source.cells) if source.is_json else _read_cells(source.cells))
         template = own.get("template", defaults.get("template"))
         if "variables" in own:

@@ -15,7 +15,7 @@ from notify.batches.batch import Row
 from notify.config import AnyProvider, ChannelSettings, Settings
 from notify.core.channels import has_phone_numbers
 from notify.core.notification import Notification
-from notify.core.segments import count
+from notify.core.segments import number_of_segments
 from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.providers.http.content import check_template_values
@@ -47,7 +47,7 @@ class ChannelLoad:
     def _count(self, notification: Notification) -> None:
         self.messages += 1
         if notification.channel == "sms":
-            self.segments += count(notification.body or "").segments
+            self.segments += number_of_segments(notification.body or "")
             self.bytes += len(notification.body or "")
         else:
             self.bytes += notification.size

@@ -3,13 +3,14 @@
 import hashlib
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import chain
 from typing import Any, BinaryIO, Final
 
 from notify.batches.batch import Batch, RepeatedRows, Row
+from notify.batches.checked_rows import CheckedRows
 from notify.batches.columns import RowBuilder, file_columns
 from notify.batches.kept_templates import keep_template, use_version
 from notify.batches.old_fingerprints import earlier_fingerprints
@@ -88,6 +89,7 @@ class RecipientFile:
         self._content = hashlib.sha256()
         for chunk in self._table.chunks():
             self._content.update(chunk)
+        self._checked: CheckedRows | None = None
         self.left_out = RepeatedRows()
         """The rows that ``rows`` passes over."""
         self.notice = ""
@@ -186,6 +188,21 @@ class RecipientFile:
 
         Raises ``InvalidInput`` if the file cannot be split into rows, or changes while it is read.
         """
+        read = partial(self._read, batch)
+        return self._checked.rows(read, after) if self._checked else read(after)
+
+    def check_rows(self, batch: str) -> Iterator[Row]:
+        """Like ``rows``, for the check of a new batch. ``rows`` then need not build them again."""
+        self.close()
+        self._checked = CheckedRows()
+        return self._checked.keeping(self._read(batch, 0))
+
+    def close(self) -> None:
+        if self._checked:
+            self._checked.close()
+        self._checked = None
+
+    def _read(self, batch: str, after: int) -> Iterator[Row]:
         builder = RowBuilder(
             batch=batch,
             defaults=self._format.defaults,
@@ -243,8 +260,11 @@ def open_recipient_file(
 ) -> Iterator[RecipientFile]:
     """Reads the rows of an open file or pipe. Raises ``InvalidInput`` and ``UsageError``."""
     is_file = file_format.path != STDIN and source.seekable()
-    with nullcontext(source) if is_file else seekable_copy(source) as file:
-        yield RecipientFile(file_format, file, settings, templates)
+    with (
+        nullcontext(source) if is_file else seekable_copy(source) as file,
+        closing(RecipientFile(file_format, file, settings, templates)) as opened,
+    ):
+        yield opened
 
 
 def csv_rows(lines: Iterable[str], name: str, batch: str) -> Iterator[Row]:

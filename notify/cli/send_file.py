@@ -80,14 +80,16 @@ def _new_batch(
         path = str(context.caller.absolute(Path(path)))
     source = replace(file_format, path=path).to_dict()
     with closing(RowHashes()) as hashes:
-        summary = _check_rows(context, file, name, given, hashes.add)
+        summary = _check_rows(context, file, file.check_rows(name), given, hashes.add)
         _report_invalid(summary, file, given)
         _report_unsendable(summary, file)
         if path != STDIN and not given.name:
             file.left_out = find_repeats(context.stores, path, summary.rejected, hashes)
         if file.left_out.rows:
             source["left_out"] = asdict(file.left_out)
-            summary = _check_rows(context, file, name, replace(given, rejects=None))
+            summary = _check_rows(
+                context, file, file.check_rows(name), replace(given, rejects=None)
+            )
         if not _confirm(context, summary, file, given, as_json=as_json):
             return None
         if path != STDIN and (summary.rejected or file.left_out.rows):
@@ -110,7 +112,7 @@ def preview_file(
 ) -> int:
     """Shows what would be sent, and needs no server. Invalid rows give the exit code of sending."""
     with _open(context, file_format, given) as file:
-        summary = _check_rows(context, file, _names(file, given)[0], given)
+        summary = _check_rows(context, file, file.rows(_names(file, given)[0]), given)
     facts = preview_facts(summary, file.layout, context.settings, given.rate)
     show(facts, f"{preview_text(facts)}\nnothing was published", as_json=as_json)
     _report_invalid(summary, file, given)
@@ -157,7 +159,7 @@ def _find_batch(
 def _check_rows(
     context: Context,
     file: RecipientFile,
-    name: str,
+    rows: Iterator[Row],
     given: FileOptions,
     valid: Callable[[Row], None] = lambda _: None,
 ) -> BatchPreview:
@@ -171,7 +173,7 @@ def _check_rows(
             update(summary.rows, f"{summary.rejected} invalid" if summary.rejected else "")
 
         summary = preview(
-            file.rows(name),
+            rows,
             context.settings,
             rejected=rejected,
             valid=valid,

@@ -5,9 +5,6 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
-from rich.console import Console
-from rich.table import Table
-
 from notify.cli.context import echo, print_json
 from notify.core.times import utc
 from notify.telemetry.logs import legible
@@ -39,6 +36,10 @@ def show_fields(fields: Mapping[str, Any], *, as_json: bool) -> None:
 
 def print_table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
     """A plain table. One with ids is as wide as its content, because a cut id is of no use."""
+    # Most commands that can print a table usually do not.
+    from rich.console import Console
+    from rich.table import Table
+
     width = _UNLIMITED if "id" in columns else None if sys.stdout.isatty() else 200
     # Cells are never markup, so that brackets, as in [fd00::1], are shown.
     console = Console(width=width, highlight=False, markup=False, emoji=False)

@@ -185,7 +185,7 @@ def check_to(to: Any, prefix: str = "to.") -> dict[str, Any]:
 def _text_problem(name: str, text: Any) -> str | None:
     if not isinstance(text, str):
         return "must be text, or a list of texts" if name in _LISTS else "must be text"
-    if re.search("[\ud800-\udfff]", text):
+    if not text.isascii() and re.search("[\ud800-\udfff]", text):
         return "must be valid Unicode"
     if name in RECIPIENT_CHECKS:
         return RECIPIENT_CHECKS[name](text)

@@ -41,7 +41,8 @@ Choices = Mapping[str, Mapping[str, bool | None]]
 """Preferences by category and channel. None removes one, so that the default applies again."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+# An import pickles these, which is several times slower with slots.
+@dataclass(frozen=True, kw_only=True)
 class PersonUpdate:
     """One atomic change to a person, which the caller has checked.
 

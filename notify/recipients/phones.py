@@ -4,8 +4,9 @@
 should not spend memory on them.
 """
 
+import re
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
@@ -25,6 +26,8 @@ _LONG: Final = "is too long for a phone number"
 _PLUS_MISSING: Final = "; if it begins with a country code, write it with +"
 # E.164 allows 15 digits with the country code; below 7 there is nothing to send to.
 _DIGITS: Final = range(7, 16)
+# Mexico's former form is left to ``_read``.
+_PLAIN: Final = re.compile(r"\+(?!521)[1-9][0-9]{6,14}")
 _SHORT_CODE: Final = 6
 # By the names in phonenumbers' ValidationResult.
 _IMPOSSIBLE: Final = {
@@ -94,7 +97,7 @@ def in_e164(text: str, region: str | None = None) -> str:
     the metadata knows them. Raises ``InvalidNotification`` for field ``recipient``, without quoting
     the number.
     """
-    return _read(text, region)[0]
+    return text if _split_plain(text) else _read(text, region)[0]
 
 
 def has_country_code(digits: str) -> bool:
@@ -103,10 +106,46 @@ def has_country_code(digits: str) -> bool:
 
 
 def _read(text: str, region: str | None) -> tuple[str, "PhoneNumber"]:
+    if parts := _split_plain(text):
+        from phonenumbers import PhoneNumber
+
+        return text, PhoneNumber(*map(int, parts))
     digits = phone_digits(text)
     if digits.startswith("+521"):  # Mexico's plan has dropped the 1, but replies still have it.
         digits = next(iter(other_forms("sms", digits)), digits)
     return _look_up(digits, None if digits.startswith("+") else region)
+
+
+def _split_plain(text: str) -> tuple[str, str] | None:
+    """Returns the calling code and the rest of a possible number that parsing would not change.
+
+    Most numbers are such, and parsing one takes as long as rendering its message.
+    """
+    if _PLAIN.fullmatch(text) and (plan := _plan_for(text[1:4], len(text) - 1)):
+        code, national_prefix = plan
+        rest = text[1 + len(code) :]
+        if not national_prefix.match(rest):
+            return code, rest
+    return None
+
+
+@cache
+def _plan_for(start: str, length: int) -> tuple[str, re.Pattern[str]] | None:
+    """Returns the calling code with which these digits begin, and what parsing may remove after
+    it. Returns None unless that code has numbers of this length."""
+    import phonenumbers
+
+    phonenumbers.enable_pattern_cache()
+    for code in (start[:1], start[:2], start):
+        if regions := phonenumbers.COUNTRY_CODE_TO_REGION_CODE.get(number := int(code)):
+            plan = phonenumbers.PhoneMetadata.metadata_for_region_or_calling_code(
+                number, regions[0]
+            )
+            sample = phonenumbers.PhoneNumber(number, int("1" * (length - len(code))))
+            result = phonenumbers.is_possible_number_with_reason(sample)
+            if plan and result == phonenumbers.ValidationResult.IS_POSSIBLE:
+                return code, re.compile(f"0|{plan.national_prefix_for_parsing or 0}")
+    return None
 
 
 @lru_cache(maxsize=1024)

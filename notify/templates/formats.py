@@ -47,6 +47,7 @@ OPTIONS: Final = ContextVar[FormatOptions]("format_options")
 """Set during a rendering. Imported macros do not see a template's context, but they see this."""
 
 
+@lru_cache(maxsize=512)
 def text_direction(language: str | None) -> str:
     """The value for HTML's ``dir``: "ltr" or "rtl"."""
     locale = find_locale(language) if language else None

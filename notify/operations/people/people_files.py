@@ -221,9 +221,11 @@ def _update(row: TableRow, settings: Settings) -> PersonUpdate:
     if isinstance(fields.get("quiet"), str):
         fields["quiet"] = fields["quiet"].split(";")
     register, known_devices = _devices(cells.get("devices", []), settings)
-    properties = read_own_properties(_parsed("properties", cells.get("properties", {})))
-    single = {n.removeprefix(_PROPERTY): cells[n] for n in cells if n.startswith(_PROPERTY)}
-    properties = read_own_properties(properties | single)
+    properties = {}
+    if "properties" in cells:
+        properties = read_own_properties(_parsed("properties", cells["properties"]))
+    if single := {n.removeprefix(_PROPERTY): cells[n] for n in cells if n.startswith(_PROPERTY)}:
+        properties = read_own_properties(properties | single)
     if id is None and (fields or properties or register or known_devices):
         raise InvalidNotification("id", "is missing")
     preferences = _parsed("preferences", cells.get("preferences", []))

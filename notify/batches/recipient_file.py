@@ -188,8 +188,11 @@ class RecipientFile:
 
         Raises ``InvalidInput`` if the file cannot be split into rows, or changes while it is read.
         """
-        read = partial(self._read, batch)
-        return self._checked.rows(read, after) if self._checked else read(after)
+        if self._checked:
+            self._table.check_unchanged()
+            yield from self._checked.rows(partial(self._read, batch), after)
+        else:
+            yield from self._read(batch, after)
 
     def check_rows(self, batch: str) -> Iterator[Row]:
         """Like ``rows``, for the check of a new batch. ``rows`` then need not build them again."""

@@ -97,6 +97,10 @@ class Table:
         Raises ``InvalidInput`` if the file cannot be split into rows, or changes while it is read.
         """
         yield from self._sheet_rows(after) if self._is_workbook else self._text_rows(after)
+        self.check_unchanged()
+
+    def check_unchanged(self) -> None:
+        """Raises ``InvalidInput`` if the file has changed since it was opened."""
         if self._size_and_mtime() != self._opened_as:
             raise InvalidInput(f"{self.name}: was changed while it was read")
 

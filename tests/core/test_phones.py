@@ -1,5 +1,7 @@
 """Phone numbers as people write them."""
 
+import random
+
 import phonenumbers
 import pytest
 from hypothesis import given
@@ -287,3 +289,28 @@ def test_a_number_in_e164_stays_that_country_s(text: str) -> None:
 def test_a_phone_is_a_plain_value() -> None:
     assert normalise_phone("0170 1234567", "DE") == Phone(number=GERMAN, region="DE", kind="mobile")
     assert in_e164("0170 1234567", "DE") == GERMAN
+
+
+def reading_of(text):
+    try:
+        return in_e164(text), normalise_phone(text)
+    except InvalidNotification as error:
+        return error.problem
+
+
+def test_a_number_in_e164_is_read_like_the_same_number_with_a_space():
+    """Only the second is parsed by the library. The variants have prefixes and other lengths."""
+    rng, accepted = random.Random(1), 0
+    for code in range(1, 1000):
+        regions = phonenumbers.COUNTRY_CODE_TO_REGION_CODE.get(code, ())
+        examples = [phonenumbers.example_number(each) for each in regions]
+        numbers = [phonenumbers.national_significant_number(each) for each in examples if each]
+        prefixes = ("", "0", "1", "8", "9", "15", "80", "06", "90")
+        numbers = [prefix + each for each in numbers for prefix in prefixes]
+        lengths = range(4, 14) if regions else (9,)
+        numbers += ["".join(rng.choices("0123456789", k=length)) for length in lengths]
+        for number in numbers:
+            read = reading_of(f"+{code}{number}")
+            assert read == reading_of(f"+{code} {number}"), (code, number)
+            accepted += not isinstance(read, str)
+    assert accepted > 1000

@@ -7,11 +7,15 @@ import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
+from notify.batches import checked_rows
+from notify.batches.columns import RowBuilder
 from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
+from notify.core.clock import site_now
 from notify.errors import InvalidInput, UsageError
 from notify.templates import Templates
 from tests.support.configs import EMAIL, WEBHOOK, load
@@ -217,3 +221,55 @@ def test_a_file_that_changes_while_it_is_read_is_said(opening: Opening, tmp_path
     os.utime(path, ns=(1, 1))
     with pytest.raises(InvalidInput, match="was changed while it was read"):
         list(rows)
+
+
+def described(rows):
+    return [
+        (row.number, row.column, row.problem, (each := row.notification) and each.content_hash)
+        + ((each.id, each.request_hash, each.labels) if each else ())
+        for row in rows
+    ]
+
+
+@pytest.mark.parametrize("after", [0, 7, 41, 42, 70, 101])
+@pytest.mark.parametrize(("room", "kept"), [(1 << 20, 100), (1, 20)])
+def test_checked_rows_are_built_again_only_beyond_their_room(
+    opening, monkeypatch, room, kept, after
+):
+    monkeypatch.setattr(checked_rows, "_MOST_BYTES", room)
+    lines = (f"sms,{'+4917012345' if n % 9 else 'x'}{n:02},Hi {n}\n" for n in range(100))
+    source = opening((HEAD + "".join(lines)).encode())
+    expected = described(source.rows("b", after))
+    assert len(list(source.check_rows("b"))) == 100
+
+    built, build = [], RowBuilder.row
+    monkeypatch.setattr(RowBuilder, "row", lambda *given: built.append(1) or build(*given))
+    assert described(source.rows("b", after)) == expected
+    assert len(built) == 101 - max(after, kept + 1)
+
+
+def test_checked_rows_are_as_new_when_they_are_published(opening, tmp_path, monkeypatch):
+    folder = tmp_path / "templates" / "soon"
+    folder.mkdir(parents=True)
+    (folder / "template.toml").write_text('description = "Soon"\nexpires_after = "5m"\n')
+    (folder / "sms.txt").write_text("Soon")
+    row = {"channel": "sms", "recipient": "+491701234567", "template": "soon"}
+    own = {"created_at": "2020-01-01T00:00:00Z", "expires_at": "2099-01-01T00:00:00Z"}
+    source = opening(f"{json.dumps(row)}\n{json.dumps(row | own)}".encode())
+    checked = [each.notification for each in source.check_rows("b")]
+
+    later = site_now() + timedelta(hours=1)
+    monkeypatch.setattr(checked_rows, "site_now", lambda: later)
+    plain, dated = (each.notification for each in source.rows("b"))
+    assert (plain.created_at, plain.expires_at) == (later, later + timedelta(minutes=5))
+    assert plain.request_hash == checked[0].request_hash != ""
+    assert dated == checked[1]
+
+
+def test_a_file_that_changes_after_its_check_gives_no_row(opening, tmp_path):
+    source = opening((HEAD + TEXT * 3).encode())
+    assert len(list(source.check_rows("b"))) == 3
+    with (tmp_path / "people").open("a") as file:
+        file.write(TEXT)
+    with pytest.raises(InvalidInput, match="was changed while it was read"):
+        next(source.rows("b"))

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, ClassVar, Final, Self
+from typing import Any, ClassVar, Final
 
 from notify.core.labels import (
     CONDITIONS_LABEL,
@@ -69,10 +69,11 @@ class Conditions:
         return text
 
     @classmethod
-    def of(cls, labels: Mapping[str, str]) -> Self:
+    def of(cls, labels: Mapping[str, str]) -> "Conditions":
         """Reads the conditions from a message's labels, ignoring other versions' additions."""
         internal = InternalLabels(labels)
-        text = "" if internal.person is None else internal.conditions or ""
+        if internal.person is None or not (text := internal.conditions):
+            return _NO_CONDITIONS
         found = {name: value for name, _, value in (p.partition("=") for p in text.split("|"))}
         expiry = found.get("run_expiry", "")
         return cls(
@@ -94,6 +95,9 @@ class Conditions:
         """Returns ``unless``, without parsing the label of a message that is no fallback."""
         is_fallback = "unless=" in (InternalLabels(labels).conditions or "")
         return cls.of(labels).unless if is_fallback else ()
+
+
+_NO_CONDITIONS: Final = Conditions()
 
 
 def ends_with_step(labels: Mapping[str, str]) -> bool:

@@ -68,6 +68,8 @@ def candidates(
     For a tenant's message, the result also has the providers at which an account would count. A
     worker knows the tenant's accounts, and passes either their bound settings, or the others.
     """
+    if len(providers) == 1 and not (providers[0].has_accounts or providers[0].is_dedicated):
+        return for_recipient(providers, notification)
     if any(each.has_accounts for each in providers):
         shared = candidates(without_accounts(providers), notification, pinned)
         names, purpose = {e.name for e in shared}, Purpose.of(notification.id, notification.labels)

@@ -120,8 +120,10 @@ def join(headers: Sequence[MimeHeader], body: str) -> str:
 
 def first_value(headers: Sequence[MimeHeader], name: str) -> str:
     """Returns the first header of a lower-case name, unfolded, or "" if there is none."""
-    value = next((value for each, value in headers if each.lower() == name), "")
-    return value.replace("\r\n", "").strip(" \t")
+    for each, value in headers:
+        if each.lower() == name:
+            return value.replace("\r\n", "").strip(" \t")
+    return ""
 
 
 def is_passed_on(name: str) -> bool:

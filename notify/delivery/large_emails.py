@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 from notify.core.notification import Notification
 from notify.loop import in_thread
 
-LARGE_BYTES: Final = 131_072
+LARGE_BYTES: Final = 262_144
 """Up to this size, reading or encoding a message takes about a millisecond."""
 _T = TypeVar("_T")
 

@@ -27,7 +27,16 @@ def with_short_lines(message: str) -> str:
 
 def _is_unsafe(text: str) -> bool:
     first_line = "\n" + text[: _MAX_LINE + 1]
-    return "\0" in text or any(map(_LONG_LINE.search, (first_line, text)))
+    return "\0" in text or (_has_gap(text) and any(map(_LONG_LINE.search, (first_line, text))))
+
+
+def _has_gap(text: str) -> bool:
+    """Whether more than a line's length passes without a CR. It leaps over most of the text."""
+    at = 0
+    while at + _MAX_LINE < len(text):
+        if not (at := text.rfind("\r", at, at + _MAX_LINE + 1) + 1):
+            return True
+    return False
 
 
 def _folded(name: str, value: str) -> str:

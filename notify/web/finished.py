@@ -21,8 +21,8 @@ from notify.web.services import Services
 _LARGE: Final = 2**20
 _LARGE_THREADS: Final = ThreadPoolExecutor(1, thread_name_prefix="large-emails")
 _SMALL_THREADS: Final = ThreadPoolExecutor(32, thread_name_prefix="emails")
-# Checking an email of up to so many bytes does not stall the event loop.
-_CHECKED_INLINE: Final = 16_384
+# An email of up to this size is checked on the event loop, which takes about a millisecond.
+_GROUPED: Final = 262_144
 
 
 async def accept_email(
@@ -39,17 +39,13 @@ async def accept_email(
 async def accept_relayed(
     services: Services, key: ApiKey, email: FinishedEmail, groups: GroupCommit
 ) -> list[Submission]:
-    """Like ``accept_email``, for SMTP. Concurrent emails for one recipient each go out together.
+    """Like ``accept_email``, for SMTP. Small emails with one recipient go out in groups.
 
     As over HTTP, a group has one key and one priority.
     """
-    if len(email.recipients) > 1 or len(email.content) > _LARGE:
+    if len(email.recipients) > 1 or len(email.content) > _GROUPED:
         return (await accept_email(services, key, email))[0]
-    submit = partial(submit_finished, services, key, email, None)
-    if len(email.content) <= _CHECKED_INLINE:
-        (submission,) = submit()
-    else:
-        (submission,) = await asyncio.get_running_loop().run_in_executor(_SMALL_THREADS, submit)
+    (submission,) = submit_finished(services, key, email, None)
     kind = key, submission.admission.priority
     await groups.join(kind, submission, partial(accept_requests, services, key))
     return [submission]

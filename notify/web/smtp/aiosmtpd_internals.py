@@ -7,18 +7,22 @@ It refuses commands that Postfix accepts, and on which programs rely. No hook ch
 
 import asyncio
 import logging
+import math
 import re
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any, AnyStr, Final
 
+import aiosmtpd.smtp
 from aiosmtpd.smtp import SMTP, AuthResult, TLSSetupException, syntax
 
 __all__ = ["AuthResult", "SubmissionProtocol", "unstuffed"]
 
 # It logs addresses and commands, and warns of its own deprecated attribute at each login.
 logging.getLogger("mail.log").disabled = True
+# It would still prepare each command for that log, twice.
+aiosmtpd.smtp.sanitized_log = lambda *_, **__: None
 
 _END: Final = b"\r\n.\r\n"
 # No group is possessive: before Python 3.11.5, such a group keeps a part of a failed repetition.
@@ -49,6 +53,7 @@ class SubmissionProtocol(SMTP):
         self.closed: asyncio.Future[None] = self.loop.create_future()
         self._socket_transport: Any = None
         self._is_ending = False
+        self._times_out_at = math.inf
 
     async def take_message(self, pieces: AsyncIterator[bytes]) -> str:
         """Reads all pieces of a message, and returns the reply. See ``unstuffed``."""
@@ -84,13 +89,21 @@ class SubmissionProtocol(SMTP):
         self._socket_transport.abort()
         self.connection_lost(None)
 
+    def _reset_timeout(self, duration: float | None = None) -> None:
+        """Only moves the deadline. aiosmtpd would replace its timer for each command."""
+        self._times_out_at = self.loop.time() + self._timeout_duration
+        if self._timeout_handle is None:
+            self._timeout_cb()
+
     def _timeout_cb(self) -> None:
-        self.end("421 4.4.2 The connection was idle or too slow")
+        if (left := min(self._times_out_at - self.loop.time(), self._timeout_duration)) > 0:
+            self._timeout_handle = self.loop.call_later(left, self._timeout_cb)
+        else:
+            self.end("421 4.4.2 The connection was idle or too slow")
 
     def pause_timeout(self) -> None:
         """Until the next reply, it is not the client for whom the connection waits."""
-        if self._timeout_handle is not None:
-            self._timeout_handle.cancel()
+        self._times_out_at = math.inf
 
     def restart_timeout(self) -> None:
         self._reset_timeout()

@@ -67,7 +67,7 @@ if TYPE_CHECKING:
 # Servers close a connection that is idle for a few minutes.
 MAX_IDLE: Final = 60.0
 _MAX_REPLY: Final = 100_000
-# A chunk fits one TLS record, so that Python's timeout covers all of it, as it does without TLS.
+# A chunk fits one TLS record, so that Python's timeout covers all of it.
 _CHUNK: Final = 16_384
 _Command = tuple[SmtpStage, str]
 _PROBE: Final = SmtpStage.CONNECT, "rset"
@@ -598,11 +598,10 @@ class SmtpConnection(OwnSocketSMTP):
         data = memoryview(s.encode() if isinstance(s, str) else s)
         if not isinstance(s, str):
             self.stage = SmtpStage.CONTENT
-        size = _CHUNK if isinstance(self.sock, ssl.SSLSocket) else len(data) + 1
-        for start in range(0, len(data), size):
+        for start in range(0, len(data), _CHUNK):
             if self.sock is not None:
                 self.sock.settimeout(_remaining(self.ends))
-            super().send(data[start : start + size])
+            super().send(data[start : start + _CHUNK])
         if not isinstance(s, str):
             self.stage = SmtpStage.DOT
 

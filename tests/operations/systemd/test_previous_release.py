@@ -3,6 +3,7 @@
 The tests follow one machine, in this order. They need git's history.
 """
 
+import json
 import re
 
 import pytest
@@ -14,6 +15,16 @@ from tests.support.release_data import PREVIOUS
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 EDITED = "/etc/notify/templates/code/template.toml"
+# The installer keeps an edited file, so these stay as the previous release has shipped them.
+KEPT = "/etc/notify/notify.toml", "/etc/notify/channels/sms.toml", EDITED
+DEFAULTS = """
+import sys
+from notify import load_settings
+
+settings = load_settings(sys.argv[1])
+sms = settings.channel("sms")
+print(sms.second_try, sms.providers[0].limits, settings.suppressions, settings.smtp, sep="\\n")
+"""
 MERGE = """
 cd /etc/notify
 find . -type f -name '*.new' | while read -r new; do mv "$new" "${new%.new}"; done
@@ -28,6 +39,10 @@ def sends_a_code(host: Host, id: str) -> None:
     host.wait_delivered(id)
 
 
+def priority_of(host: Host, id: str) -> str:
+    return json.loads(host.run("notify", "status", id, "--json"))["priority"]
+
+
 @pytest.fixture(scope="module")
 def previous(bare: Host) -> str:
     """The version that is installed first."""
@@ -36,13 +51,21 @@ def previous(bare: Host) -> str:
 
 
 def test_the_upgrade_leaves_a_configuration_that_both_releases_accept(bare: Host, previous: str):
-    bare.shell(f"echo '# edited' >>{EDITED}")
+    bare.shell(f"echo '# edited' | tee -a {' '.join(KEPT)}")
     said = bare.follow(upgrading("Install")[1:], bare.checkout("next", "99.0.0"))
     assert "notify prepare" in said and "stop the processes" not in said
     assert bare.version().startswith("99.0.0+")
-    assert bare.machine.read(EDITED).endswith("# edited\n")
+    assert all(bare.machine.read(each).endswith("# edited\n") for each in KEPT)
     bare.run(f"/opt/notify/{previous}/bin/notify", "--config", "/etc/notify", "config", "check")
     sends_a_code(bare, "upgraded")
+
+
+def test_the_previous_releases_files_give_the_new_defaults(bare: Host):
+    assert priority_of(bare, "upgraded") == "urgent"
+    python = "/opt/notify/current/bin/python", "-c", DEFAULTS
+    shipped = bare.run(*python, "/opt/notify/current/share/config")
+    assert "priorities=('urgent',)" in shipped
+    assert bare.run(*python, "/etc/notify") == shipped
 
 
 def test_a_refused_rollback_changes_no_file(bare: Host):
@@ -66,6 +89,7 @@ def test_the_rollback_returns_to_the_previous_files(bare: Host, previous: str):
     assert bare.version() == previous
     bare.wait_green()
     sends_a_code(bare, "rolled-back")
+    assert priority_of(bare, "rolled-back") == "normal"
     assert bare.accepted() == {"upgraded": 1, "merged": 1, "rolled-back": 1}
 
 

@@ -2,8 +2,9 @@
 
 import json
 import secrets
-from collections.abc import Iterable
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass
+from typing import Any
 
 from notify.redis_client.connection import SharedRedis, translated
 
@@ -64,17 +65,15 @@ class Sessions:
         with translated(self._client):
             return bool(self._client.set(self._turns + change, "", ex=seconds, nx=True))
 
-    def end_form(self, change: str) -> None:
-        with translated(self._client):
-            self._client.delete(self._turns + change)
-
-    def keep_form_result(self, names: Iterable[str], result: FormResult, seconds: int) -> None:
-        with translated(self._client), self._client.pipeline() as transaction:
-            for name in names:
-                transaction.set(self._results + name, json.dumps(asdict(result)), ex=seconds)
-            transaction.execute()
+    def end_form(self, change: str, results: Mapping[str, FormResult], seconds: int) -> None:
+        """Keeps the results under their names for so many seconds, and ends the turn."""
+        with translated(self._client), self._client.pipeline(transaction=False) as pipeline:
+            for name, result in results.items():
+                pipeline.set(self._results + name, json.dumps(asdict(result)), ex=seconds)
+            pipeline.delete(self._turns + change)
+            pipeline.execute()
 
     def form_results(self, *names: str) -> list[FormResult | None]:
         with translated(self._client):
-            found = [self._client.get(self._results + name) for name in names]
-        return [FormResult(**json.loads(str(each))) if each else None for each in found]
+            found: Any = self._client.mget([self._results + name for name in names])
+        return [FormResult(**json.loads(each)) if each else None for each in found]

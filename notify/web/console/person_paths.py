@@ -7,6 +7,7 @@ same on all hosts and can be shared.
 
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from fastapi import Request
@@ -23,17 +24,19 @@ _TOKEN: Final = re.compile("[A-Za-z0-9_-]{22}")
 
 def person_path(stores: Stores, key: str) -> str:
     """The page of the person with this hash. Raises ``LedgerUnavailable``."""
-    token = _cipher(stores).encryptor().update(bytes.fromhex(key))
-    return f"/people/{urlsafe_b64encode(token).decode().rstrip('=')}"
+    return _path(_cipher(stores), key)
 
 
 def person_link(request: Request, key: str | None) -> str | None:
     """Like ``person_path``, for templates. Without Redis there is no such page, and no link."""
-    stores = request.app.state.services.stores
-    try:
-        return person_path(stores, key) if key and _HASH.fullmatch(key) else None
-    except LedgerUnavailable:
+    if not (key and _HASH.fullmatch(key)):
         return None
+    state = request.state
+    if not hasattr(state, "person_cipher"):  # A page reads the secret once for all its links.
+        state.person_cipher = None
+        with suppress(LedgerUnavailable):
+            state.person_cipher = _cipher(request.app.state.services.stores)
+    return _path(state.person_cipher, key) if state.person_cipher else None
 
 
 def key_in_path(stores: Stores, segment: str) -> str:
@@ -41,6 +44,11 @@ def key_in_path(stores: Stores, segment: str) -> str:
     if not _TOKEN.fullmatch(segment):
         raise NotFound("This is not the address of a person's page. Search for the person.")
     return _cipher(stores).decryptor().update(urlsafe_b64decode(f"{segment}==")).hex()
+
+
+def _path(cipher: "Cipher[modes.ECB]", key: str) -> str:
+    token = cipher.encryptor().update(bytes.fromhex(key))
+    return f"/people/{urlsafe_b64encode(token).decode().rstrip('=')}"
 
 
 def _cipher(stores: Stores) -> "Cipher[modes.ECB]":

@@ -110,12 +110,12 @@ async def conclude(request: Request, response: Response, message: str) -> None:
     own: FormExchange = request.state.submission
     if not own.keys:
         return
-    sessions = _sessions(request)
+    results = {}
+    if own.has_changed and (location := response.headers.get("location")):
+        result = FormResult(at=micros(site_now()), location=location, message=message)
+        results = dict.fromkeys(own.keys, result)
     with suppress(LedgerUnavailable):
-        if own.has_changed and (location := response.headers.get("location")):
-            result = FormResult(at=micros(site_now()), location=location, message=message)
-            await run_in_threadpool(sessions.keep_form_result, own.keys, result, _LIFETIME)
-        await run_in_threadpool(sessions.end_form, own.keys[0])
+        await run_in_threadpool(_sessions(request).end_form, own.keys[0], results, _LIFETIME)
 
 
 async def _take_turn(sessions: Sessions, change: str) -> None:

@@ -169,7 +169,7 @@ def fill_every_family(stores, driver):
     stores.sessions.count_guess(OWNER, 600)
     stores.sessions.path_secret()
     stores.sessions.begin_form(OWNER, 600)
-    stores.sessions.keep_form_result([OWNER], FormResult(at=1, location="/", message=""), 600)
+    stores.sessions.end_form("other", {OWNER: FormResult(at=1, location="/", message="")}, 600)
     stores.runs.fix(
         OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
     )

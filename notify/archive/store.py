@@ -2,7 +2,7 @@
 
 import secrets
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Select, delete, exists, func, insert, or_, se
 
 from notify.archive import migrations
 from notify.archive.columns import clean
-from notify.archive.database import Database, RowValues, insert_rows, postgresql_inserts
+from notify.archive.database import Database, RowValues, among, insert_rows, postgresql_inserts
 from notify.archive.letter_identities import letter_identities
 from notify.archive.letters import ERASED, OPEN, ArchivedLetter, from_row, label_rows, to_rows
 from notify.archive.records.results import note_conflicts
@@ -152,6 +152,13 @@ class DeadLetterStore(Database):
         else:
             query = select(DEAD_LETTERS).where(columns.id == clean(key))
         return self._fetch(query.order_by(columns.seq))
+
+    def get_many(self, ids: Collection[str]) -> list[ArchivedLetter]:
+        """Returns the letters with these notification ids, oldest first."""
+        with self.reading() as connection:
+            own = among(connection, DEAD_LETTERS.c.id, [*map(clean, ids)])
+            rows = connection.execute(select(DEAD_LETTERS).where(own))
+            return [from_row(row._asdict()) for row in sorted(rows, key=lambda row: row.seq)]
 
     def _fetch(self, query: Select[Any]) -> list[ArchivedLetter]:
         with self.reading() as connection:

@@ -146,24 +146,12 @@ class WaitNotes:
 
     def get(self, id: str) -> WaitNote | None:
         """Returns the latest delay of a notification, which may be over."""
-        note = self._execute("GET", self._key(id))
-        if note is None:
-            return None
-        values = json.loads(note)
-        at, until, first_queued = (datetime.fromtimestamp(each, UTC) for each in values[:3])
-        channel, priority, recipient, template, labels = values[3:8]
-        return WaitNote(
-            at=at,
-            until=until,
-            first_queued=first_queued,
-            channel=channel,
-            priority=priority,
-            recipient=recipient,
-            template=template,
-            labels=labels,
-            recipient_key=values[8] if values[8:] else "",
-            by_throttle=values[9] if values[9:] else True,
-        )
+        return self.get_many([id]).get(id)
+
+    def get_many(self, ids: Sequence[str]) -> dict[str, WaitNote]:
+        """Like ``get``, for those that have one, in one round trip."""
+        notes = self._execute("MGET", *map(self._key, ids)) if ids else []
+        return {id: _read_note(each) for id, each in zip(ids, notes, strict=True) if each}
 
     def all_ids(self) -> Iterator[list[str]]:
         """Yields pages of the ids that have a note. It scans the whole database."""
@@ -195,3 +183,21 @@ class WaitNotes:
 
     def _overflow(self, channel: str, priority: str) -> str:
         return f"{self._prefix}:held-over:{channel}.{priority}"
+
+
+def _read_note(note: str) -> WaitNote:
+    values = json.loads(note)
+    at, until, first_queued = (datetime.fromtimestamp(each, UTC) for each in values[:3])
+    channel, priority, recipient, template, labels = values[3:8]
+    return WaitNote(
+        at=at,
+        until=until,
+        first_queued=first_queued,
+        channel=channel,
+        priority=priority,
+        recipient=recipient,
+        template=template,
+        labels=labels,
+        recipient_key=values[8] if values[8:] else "",
+        by_throttle=values[9] if values[9:] else True,
+    )

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from notify.archive import ArchivedLetter
+from notify.archive.columns import clean
+from notify.core.callbacks import CallbackEvent
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt
 from notify.core.record import NotificationRecord
@@ -38,6 +40,7 @@ class StorySources:
     row: ArchivedLetter | None
     """The latest of them in the current generation."""
     receipts: tuple[AppliedReceipt, ...]
+    callbacks: tuple[CallbackEvent, ...]
 
     @property
     def evidence(self) -> StatusEvidence:
@@ -59,47 +62,56 @@ class StorySources:
 
 
 def read_sources(
-    id: str, stores: Stores, schedules: Schedules, implied: Admission | None = None
-) -> StorySources:
-    """Reads the stores. ``implied`` takes the place of a missing admission.
+    ids: Sequence[str], stores: Stores, schedules: Schedules, implied: Admission | None = None
+) -> list[StorySources]:
+    """Reads the stores for a page of ids. ``implied`` takes the place of a missing admission.
 
     Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
     # In the order in which a notification passes them, so that one on the move is not missed.
-    scheduled = schedules.scheduled(id)
-    entry = schedules.read([id])[0] if scheduled else None
-    note = stores.ledger.admission(id) or implied
-    delay = stores.ledger.throttled.get(id)
-    ledger = stores.ledger.record(id)
-    if ledger and ledger.state == "dead" and not ledger.queue:  # see ``Ledger.cancel_erased``
-        ledger = None
-    unarchived = stores.stream.find(id, ledger.changed_at) if ledger else None
-    records = stores.records.get(id)
-    rows = stores.dead_letters.get(id)
-    receipts = tuple(stores.records.receipts([id]).get(id, ()))
+    entries = schedules.read(ids)
+    statuses = schedules.statuses(entries)
+    notes, delays = stores.ledger.admissions(ids), stores.ledger.throttled.get_many(ids)
+    claimed = {
+        id: each
+        for id, each in stores.ledger.records(ids).items()
+        if each.state != "dead" or each.queue  # see ``Ledger.cancel_erased``
+    }
+    unarchived = {id: stores.stream.find(id, each.changed_at) for id, each in claimed.items()}
+    archived = stores.records.get_many([*map(clean, ids)])
+    letters = stores.dead_letters.get_many(ids)
+    applied = stores.records.receipts(ids)
+    reported = stores.records.callbacks_of(ids) if any(archived.values()) else {}
 
-    admission = _current_admission(note, ledger, records)
-    delay = _current_delay(delay, ledger, records)
-    if ledger is None and (scheduled or admission or delay):
-        # Whatever the archive has is of an earlier use of the id.
-        records, rows, receipts = [], [], ()
-    generation = _current_generation(ledger, records, rows)
-    record = _current_record(generation, records, unarchived)
-    return StorySources(
-        id=id,
-        scheduled=scheduled,
-        entry=entry,
-        note=note,
-        admission=admission,
-        delay=delay,
-        ledger=ledger,
-        generation=generation,
-        records=records,
-        record=record,
-        rows=rows,
-        row=_current_letter(generation, rows, alone=not (ledger or record)),
-        receipts=receipts,
-    )
+    def sources_of(id: str, entry: Entry) -> StorySources:
+        scheduled, note, ledger = statuses.get(id), notes.get(id) or implied, claimed.get(id)
+        records, receipts = archived[clean(id)], tuple(applied.get(id, ()))
+        rows = [each for each in letters if each.letter.id == clean(id)]
+        admission = _current_admission(note, ledger, records)
+        delay = _current_delay(delays.get(id), ledger, records)
+        if ledger is None and (scheduled or admission or delay):
+            # Whatever the archive has is of an earlier use of the id.
+            records, rows, receipts = [], [], ()
+        generation = _current_generation(ledger, records, rows)
+        record = _current_record(generation, records, unarchived.get(id))
+        return StorySources(
+            id=id,
+            scheduled=scheduled,
+            entry=entry if scheduled else None,
+            note=note,
+            admission=admission,
+            delay=delay,
+            ledger=ledger,
+            generation=generation,
+            records=records,
+            record=record,
+            rows=rows,
+            row=_current_letter(generation, rows, alone=not (ledger or record)),
+            receipts=receipts,
+            callbacks=tuple(reported.get(id, ())) if records else (),
+        )
+
+    return [*map(sources_of, ids, entries)]
 
 
 def _current_admission(

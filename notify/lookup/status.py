@@ -3,12 +3,13 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cache, partial
+from functools import partial
 from typing import Any
 
 from notify.archive import ArchivedLetter
 from notify.batches.old_letters import was_never_queued
 from notify.config.destinations import sandbox_names
+from notify.core.family import message_ids
 from notify.core.kinds import PARENT_KINDS, Kind, kind_from_labels
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT, PERSON
@@ -23,7 +24,7 @@ from notify.core.status import (
 from notify.ledger import Cancellation, LedgerEntry
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import AcceptedAs, tag
-from notify.ledger.digests import Digest
+from notify.ledger.digests import Digest, Membership
 from notify.lookup.dead_letters import examine_letter, explain_attempts
 from notify.lookup.descendants import with_descendants
 from notify.lookup.family import digest_items, kind_of_routed, with_children
@@ -41,11 +42,12 @@ from notify.lookup.states import (
     known_acceptance,
     known_details,
 )
-from notify.lookup.story import Reader, Story
+from notify.lookup.story import Details, Reader, Story
 from notify.lookup.waits import WaitReason, wait_of
 from notify.schedules.ending import accepted_as, schedule_selectors
 from notify.schedules.failed.failures import without_directories
 from notify.schedules.storage.entry import Entry
+from notify.schedules.storage.entry_store import chunks
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -53,15 +55,31 @@ from notify.stores.cancellations import Candidate, covering_each
 from notify.workflows.digest_runs import digest_labels
 
 
+class _Stories:
+    """A ``Reader`` that reads each id once, and many of them with shared round trips."""
+
+    def __init__(self, stores: Stores, schedules: Schedules) -> None:
+        self._collect = partial(_collect, stores=stores, schedules=schedules)
+        self._found: dict[str, Story] = {}
+
+    def __call__(self, id: str) -> Story:
+        return self.many([id])[0]
+
+    def many(self, ids: Sequence[str]) -> list[Story]:
+        for chunk in chunks([id for id in dict.fromkeys(ids) if id not in self._found]):
+            self._found.update((each.id, each) for each in self._collect(chunk))
+        return [self._found[id] for id in ids]
+
+
 def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     """Collects what the schedules, the ledger and the archive know of ``id``.
 
     A parent comes with its family. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
-    read = cache(partial(_collect, stores=stores, schedules=schedules))
+    read = _Stories(stores, schedules)
     story = read(id)
     if story.state is None and (digest := stores.digests.collecting(id)):
-        story = _collect(id, stores, schedules, implied=_note_of(digest))
+        (story,) = _collect([id], stores, schedules, implied=_note_of(digest))
     story = _complete(story, read, stores, schedules)
     items = digest_items(story, read, stores)
     return replace(story, run=(*items, *story.run)) if items else story
@@ -69,8 +87,10 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
 
 def look_up_many(ids: Iterable[str], stores: Stores, schedules: Schedules) -> list[Story]:
     """Like ``look_up``, but reads a shared digest once, and does not list a digest's items."""
-    read = cache(partial(_collect, stores=stores, schedules=schedules))
-    return [_complete(read(id), read, stores, schedules) for id in ids]
+    read = _Stories(stores, schedules)
+    stories = read.many([*ids])
+    read.many([id for each in stories for id in message_ids(each.history)])
+    return [_complete(each, read, stores, schedules) for each in stories]
 
 
 def look_up_scheduled(
@@ -148,26 +168,38 @@ def _note_of(digest: Digest) -> Admission:
 
 
 def _collect(
-    id: str, stores: Stores, schedules: Schedules, implied: Admission | None = None
+    ids: Sequence[str], stores: Stores, schedules: Schedules, implied: Admission | None = None
+) -> list[Story]:
+    """Returns the notifications' own stories, without their families."""
+    found, stories = read_sources(ids, stores, schedules, implied), []
+    known = [*map(_known_facts, found)]
+    judged = add_cancellations(known, stores.ledger)
+    for sources, facts, verdict in zip(found, known, judged, strict=True):
+        story = _derive_story(sources, facts.details, *verdict, stores)
+        story = _with_letters(story, sources, stores)
+        story = _with_resending(story, stores)
+        stories.append(_with_headline(without_stopped_try(story), stores))
+    return stories
+
+
+def _known_facts(sources: StorySources) -> KnownFacts:
+    id, ledger, entry, delay = sources.id, sources.ledger, sources.entry, sources.delay
+    details = known_details(sources.record, ledger, sources.note or delay, entry, sources.row)
+    accepted = partial(known_acceptance, id, details, ledger, entry, sources.admission, delay)
+    return KnownFacts(id, sources.evidence, ledger, entry, accepted, details, sources.recipient_key)
+
+
+def _derive_story(
+    sources: StorySources,
+    details: Details,
+    evidence: StatusEvidence,
+    cancellation: Cancellation | None,
+    membership: Membership | None,
+    stores: Stores,
 ) -> Story:
-    """Returns a notification's own story, without its family."""
-    sources = read_sources(id, stores, schedules, implied)
-    story = _derive_story(sources, stores)
-    story = _with_letters(story, sources, stores)
-    story = _with_resending(story, stores)
-    return _with_headline(without_stopped_try(story), stores)
-
-
-def _derive_story(sources: StorySources, stores: Stores) -> Story:
     """Derives the state, with any cancellation that decides it, and the history."""
     id, ledger, record, entry = sources.id, sources.ledger, sources.record, sources.entry
     admission, delay = sources.admission, sources.delay
-    details = known_details(record, ledger, sources.note or delay, entry, sources.row)
-    accepted = partial(known_acceptance, id, details, ledger, entry, admission, delay)
-    known = KnownFacts(
-        id, sources.evidence, ledger, entry, accepted, details, sources.recipient_key
-    )
-    ((evidence, cancellation, membership),) = add_cancellations([known], stores.ledger)
     state = derive_state(evidence)
 
     earlier = [each for each in sources.records if each.generation != sources.generation]
@@ -191,7 +223,7 @@ def _derive_story(sources: StorySources, stores: Stores) -> Story:
         membership=membership,
         wait=wait_of(ledger, stores) if ledger and state is State.WAITING else None,
         receipts=sources.receipts,
-        callbacks=tuple(stores.records.callbacks(id)) if sources.records else (),
+        callbacks=sources.callbacks,
         scheduled=sources.scheduled,
         cancellation=cancellation,
         sandboxes=sandbox_names(stores.settings.channels.get(details.channel or "")),

@@ -153,12 +153,17 @@ class RecordStore(Database):
     def callbacks(self, id: str) -> list[CallbackEvent]:
         """Returns the states, and then the results, that are reported to a notification's
         application, each oldest first."""
-        found: list[CallbackEvent] = []
+        return self.callbacks_of([id]).get(clean(id), [])
+
+    def callbacks_of(self, ids: Collection[str]) -> dict[str, list[CallbackEvent]]:
+        """Like ``callbacks``, for those of these notifications that have any."""
+        found: dict[str, list[CallbackEvent]] = {}
         with self.reading() as connection:
             for outbox in OUTBOXES:
-                own = outbox.c.id == clean(id), outbox.c.state != OPTED_OUT
-                found += (
-                    CallbackEvent(
+                own = among(connection, outbox.c.id, [*map(clean, ids)])
+                rows = connection.execute(select(outbox).where(own, outbox.c.state != OPTED_OUT))
+                for row in sorted(rows, key=lambda row: row.seq):
+                    event = CallbackEvent(
                         id=json.loads(row.webhook)["id"],
                         name=row.name,
                         generation=row.generation,
@@ -166,8 +171,7 @@ class RecordStore(Database):
                         at=instant(row.at),
                         published_at=instant(row.published_at),
                     )
-                    for row in connection.execute(select(outbox).where(*own).order_by(outbox.c.seq))
-                )
+                    found.setdefault(row.id, []).append(event)
         return found
 
     def get(self, id: str) -> list[NotificationRecord]:

@@ -1,18 +1,25 @@
-"""More sequences in a batch, and more steps in a sequence, cost no more round trips to Redis."""
+"""More sequences, steps or rows of a page cost no more round trips to the stores."""
 
+from types import SimpleNamespace
 from unittest.mock import patch
 from uuid import uuid4
 
 import pytest
+from sqlalchemy import Engine, event
+from starlette.datastructures import State
+from starlette.requests import Request
 
+from notify.core.person import person_key
 from notify.core.sequences import AcknowledgedBy, sequence_key
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.intake.sequences.request import SequenceRequest, normalize
 from notify.intake.sequences.starting import SequenceStart, store_sequences
 from notify.intake.sequences.steps import StepBuilder
 from notify.lookup.sequence_status import sequence_status
+from notify.lookup.status import look_up_many
 from notify.operations.sequences.ending import acknowledge
 from notify.stores.sequences import SequencePlans
+from notify.web.console.person_paths import person_link, person_path
 from tests.support.redis.round_trips import PERIODIC, round_trips
 from tests.support.workflows.sequences_site import write_sequence
 
@@ -83,3 +90,36 @@ def test_a_batch_meets_an_outage_once_and_stores_no_step(stepped):
     with patch.object(SequencePlans, "add", side_effect=down) as add:
         assert store_sequences(starts(stepped, 3)) == [down] * 3
     assert (add.call_count, stepped.schedules.names()) == (1, [])
+
+
+def test_the_stories_of_a_page_share_their_round_trips_and_queries(stepped):
+    stores, schedules, queries = stepped.stores, stepped.schedules, []
+
+    def cost(steps):
+        (started,) = store_sequences(starts(stepped, 1, steps))
+        ids = [*map(started.plan.step_id, started.plan.steps)]
+        queries.clear()
+        with round_trips() as trips:
+            stories = look_up_many(ids, stores, schedules)
+        assert [(each.id, each.state) for each in stories] == [(id, "scheduled") for id in ids]
+        return len(trips) + len(queries)
+
+    def note(*_):
+        queries.append(None)
+
+    event.listen(Engine, "before_cursor_execute", note)
+    try:
+        cost(1)
+        assert cost(20) <= cost(2) + PERIODIC
+    finally:
+        event.remove(Engine, "before_cursor_execute", note)
+
+
+def test_a_page_reads_the_secret_once_for_all_its_links_to_people(stepped):
+    services = SimpleNamespace(stores=stepped.stores)
+    request = Request({"type": "http", "app": SimpleNamespace(state=State({"services": services}))})
+    keys = [person_key(f"p{n}") for n in range(20)]
+    paths = [person_path(stepped.stores, each) for each in keys]
+    with round_trips() as trips:
+        assert [person_link(request, each) for each in keys] == paths
+    assert len(trips) <= 1 + PERIODIC

@@ -50,10 +50,10 @@ class TemplateFolder:
 
     def content(self, channel: str, subfolder: str = "") -> dict[str, str]:
         """The path of the file for each content field; empty if a required file is missing."""
-        spec, files = CHANNEL_SPECS[channel], self.files(subfolder)
-        paths = {name: files[file] for name, file in spec.content.items() if file in files}
-        if spec.template_file in files:
-            return paths | {"provider_template": files[spec.template_file]}
+        spec, start = CHANNEL_SPECS[channel], f"{subfolder}/" if subfolder else ""
+        paths = {name: start + e for name, e in spec.content.items() if start + e in self.texts}
+        if spec.template_file and start + spec.template_file in self.texts:
+            return paths | {"provider_template": start + spec.template_file}
         if spec.raw_payload and spec.content["data"] in self.texts:
             # The receiver expects this payload in every language.
             paths = {name: path for name, path in paths.items() if name == "data"}

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
@@ -162,22 +163,29 @@ def _missing_for_receipts(channel: str, category: str, settings: Settings) -> st
 
 def longest_run(workflow: Workflow) -> float:
     """How many seconds a run can take at most, with the workflow's own quiet hours."""
-    waits = [timedelta(seconds=step.wait or 0) for step in workflow.steps]
-    longest = sum(waits, timedelta())
-    if workflow.quiet:
-        for number in range(timedelta(weeks=1) // _START_EVERY):
-            start = now = _MONDAY + number * _START_EVERY
-            for wait in waits:
-                quiet = quiet_period(workflow.quiet, UTC, now)
-                now = (quiet[1] if quiet else now) + wait
-            longest = max(longest, now - start + _MARGIN)
+    waits = tuple(timedelta(seconds=step.wait or 0) for step in workflow.steps)
+    longest = _longest_steps(waits, workflow.quiet) if workflow.quiet else sum(waits, timedelta())
     return longest.total_seconds() + max(map(_longest_collection, workflow.digests), default=0.0)
+
+
+# A site's workflows share a few waits and quiet hours.
+@lru_cache(maxsize=256)
+def _longest_steps(waits: tuple[timedelta, ...], spans: tuple[str, ...]) -> timedelta:
+    longest = timedelta()
+    for number in range(timedelta(weeks=1) // _START_EVERY):
+        start = now = _MONDAY + number * _START_EVERY
+        for wait in waits:
+            quiet = quiet_period(spans, UTC, now)
+            now = (quiet[1] if quiet else now) + wait
+        longest = max(longest, now - start + _MARGIN)
+    return longest
 
 
 def _longest_collection(rule: DigestRule) -> float:
     return (_largest_gap(rule.cron) + _MARGIN).total_seconds() if rule.cron else rule.wait or 0.0
 
 
+@lru_cache(maxsize=256)
 def _largest_gap(expression: str) -> timedelta:
     """The longest time between two firings."""
     firings = [cron.next_after(expression, _MONDAY, UTC) or _MONDAY]

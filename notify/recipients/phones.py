@@ -109,7 +109,7 @@ def _read(text: str, region: str | None) -> tuple[str, "PhoneNumber"]:
     if parts := _split_plain(text):
         from phonenumbers import PhoneNumber
 
-        return text, PhoneNumber(*map(int, parts))
+        return text, PhoneNumber(int(parts[0]), int(parts[1]))
     digits = phone_digits(text)
     if digits.startswith("+521"):  # Mexico's plan has dropped the 1, but replies still have it.
         digits = next(iter(other_forms("sms", digits)), digits)

@@ -190,8 +190,12 @@ class Site(ExitStack):
         def compiled(path, _):
             return Template(path)
 
-        def template(path):
-            return compiled(path, tuple(read_folder(path).texts.items()))
+        def load(templates, name, texts):
+            path = templates._directory / name
+            if texts is None:
+                templates._loaded[name] = compiled(path, tuple(read_folder(path).texts.items()))
+            else:
+                templates._loaded[name] = Template(path, texts)
 
         def log(_, record):
             if record.levelno >= logging.ERROR and record.msg != "step not durable yet":
@@ -201,7 +205,7 @@ class Site(ExitStack):
         return {
             "notify.workflows.fan_out.PAGE": 1,
             "notify.delivery.probes._ONE_IN": 1,
-            "notify.templates.directory.Template": template,
+            "notify.templates.directory.Templates.replace": load,
             "notify.worker.assembly.WorkerMetrics": lambda: metrics,
             "logging.Logger.handle": log,
         }

@@ -16,8 +16,10 @@ from click.core import ParameterSource
 from notify.cli.caller import Caller, FileOpener
 from notify.cli.context import FAILED, Context, echo, exit_code
 from notify.core.key_masking import without_api_keys
-from notify.errors import NotifyError
+from notify.errors import NotifyError, Unavailable
 from notify.telemetry.logs import legible, safe_traceback, with_priority
+
+_UP_VARIABLES: Final = "var/up/env"
 
 _EPILOG = """
 Every option can also be set in the environment: NOTIFY_CONFIG for --config, and
@@ -201,13 +203,21 @@ def cli(context: click.Context, directory: Path | None) -> None:
     context.obj = Context(directory, caller)
 
 
+def _local_site_hint(error: NotifyError) -> str:
+    """Without its variables, a command looks for other servers than those of ``notify up``."""
+    is_outside = "NOTIFY_REDIS_URL" not in os.environ and os.access(_UP_VARIABLES, os.R_OK)
+    if is_outside and isinstance(error, Unavailable):
+        return f'\nIf "notify up" runs in this directory, first run: . {_UP_VARIABLES}'
+    return ""
+
+
 @contextmanager
 def errors_as_exit_codes() -> Iterator[None]:
     """Turns any error into one message on stderr and an exit code."""
     try:
         yield
     except NotifyError as error:
-        echo(with_priority(logging.ERROR, f"notify: {error}"), err=True)
+        echo(with_priority(logging.ERROR, f"notify: {error}{_local_site_hint(error)}"), err=True)
         sys.exit(exit_code(error))
     except Exception as error:
         if isinstance(error, OSError) and error.strerror:

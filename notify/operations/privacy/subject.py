@@ -124,13 +124,17 @@ def parse_person(
     number without a country code. Raises ``InvalidInput``."""
     if channel is None and recipient.startswith(_PERSON_PREFIX):
         channel, recipient = PERSON, recipient.removeprefix(_PERSON_PREFIX)
+    may_be_id = channel is None and recipient[:1].isalpha()
     channel = channel or channel_of(recipient)
     if recipient_kind(channel) is PERSON_ID:
         channel = PERSON
     try:
         recipient = read_recipient(channel, recipient, region)
     except InvalidNotification as error:
-        raise InvalidInput(error.problem, field="recipient") from None
+        detail = error.problem
+        if may_be_id and channel in PHONE_CHANNELS:
+            detail = f"is not an address or a number; for a person's id, write {_PERSON_PREFIX}ID"
+        raise InvalidInput(detail, field="recipient") from None
     if channel != "push":  # the canonical form of a browser's address lacks its keys
         recipient = canonical(channel, recipient)
     if problem := RECIPIENT_CHECKS[channel](recipient):

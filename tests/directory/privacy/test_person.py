@@ -34,6 +34,18 @@ def test_who_is_nobody(written: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("written", "channel", "is_hinted"),
+    [("ada", None, True), ("u42", None, True), ("ada", "sms", False), ("ada@", None, False)],
+)
+def test_an_id_without_its_prefix_gets_a_hint(
+    written: str, channel: str | None, is_hinted: bool
+) -> None:
+    with pytest.raises(InvalidInput) as raised:
+        parse_person(written, channel=channel)
+    assert ("write person:ID" in str(raised.value)) == is_hinted
+
+
+@pytest.mark.parametrize(
     ("who", "text", "named"),
     [
         (NUMBER, "to=+4915112345678;", True),

@@ -6,7 +6,8 @@ from pathlib import Path
 import click
 import pytest
 
-from notify.cli.main import cli
+from notify.cli.main import cli, errors_as_exit_codes
+from notify.errors import LedgerUnavailable, NotFound, NotifyError
 from tests.support.cli.parsing import options
 from tests.support.cli.running import Ran
 
@@ -72,3 +73,33 @@ def test_a_flag_has_a_twin_too(
 ) -> None:
     monkeypatch.setenv("NOTIFY_DEAD_LIST_JSON", "true")
     assert offline("dead", "list").out.startswith("{")
+
+
+@pytest.mark.parametrize(
+    ("error", "has_site", "has_variables", "is_hinted"),
+    [
+        (LedgerUnavailable("refused"), True, False, True),
+        (LedgerUnavailable("refused"), True, True, False),
+        (LedgerUnavailable("refused"), False, False, False),
+        (NotFound("no such id"), True, False, False),
+    ],
+)
+def test_a_new_terminal_is_led_to_the_variables_of_notify_up(
+    error: NotifyError,
+    has_site: bool,
+    has_variables: bool,
+    is_hinted: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("NOTIFY_REDIS_URL", raising=False)
+    if has_site:
+        Path("var/up").mkdir(parents=True)
+        Path("var/up/env").touch()
+    if has_variables:
+        monkeypatch.setenv("NOTIFY_REDIS_URL", "redis://127.0.0.1:1")
+    with pytest.raises(SystemExit), errors_as_exit_codes():
+        raise error
+    assert (". var/up/env" in capsys.readouterr().err) == is_hinted

@@ -1,5 +1,6 @@
 """Commands and starts on a large site: many templates, and long files."""
 
+import os
 import resource
 import shutil
 import subprocess
@@ -10,8 +11,8 @@ from itertools import count
 from typing import Final
 
 from benching.brokers import purge
-from benching.children import ending
-from benching.meters import precise_cpu_seconds
+from benching.children import Child, ending
+from benching.meters import family, precise_cpu_seconds
 from benching.ours import READY, Ours
 from benching.rounds import Contestant, alternate
 from benching.stage import POSTED_TO, Stage
@@ -24,6 +25,7 @@ SMALL: Final = "Few templates and rows"
 LARGE: Final = "Many templates and rows"
 _CHECK, _IMPORT, _FILE = (f"CPU of `{e}`" for e in ("config check", "person import", "send --file"))
 _WORKER, _API = "CPU to start a worker", "CPU to start the API"
+_UP = "CPU to start `notify up`, with its servers"
 _SEND, _STATUS, _CLIENT = (f"CPU of `{e}`" for e in ("send", "status", "import notify_client"))
 _TARGETS: Final = {
     SMALL: dict.fromkeys((_SEND, _STATUS, _CLIENT), 0.7),
@@ -34,7 +36,7 @@ _names: Final = (f"bench-{number}" for number in count())
 
 
 def run(stage: Stage) -> Findings:
-    aims = (Aim(of=f"{LARGE}: {e}", to=f"{SMALL}: {e}", most=1.5) for e in (_WORKER, _API))
+    aims = (Aim(of=f"{LARGE}: {e}", to=f"{SMALL}: {e}", most=1.5) for e in (_WORKER, _API, _UP))
     sizes = stage.sizes
     note = (
         f"The larger site has {sizes.templates} more templates, and files of {sizes.rows:,} rows."
@@ -91,6 +93,7 @@ def _measure(stage: Stage, ours: Ours, rows: int, _number: int, *, has_commands:
         _CHECK: notify("config", "check"),
         _WORKER: _start_cpu(ours, "worker", "person-normal"),
         _API: _start_cpu(ours, "api"),
+        _UP: _up_cpu(stage, ours),
         _IMPORT: notify("person", "import", str(people), "--yes"),
         _FILE: notify("send", "--file", str(recipients), *sms),
     }
@@ -126,6 +129,19 @@ def _start_cpu(ours: Ours, *command: str) -> float:
         used = partial(precise_cpu_seconds, [child.pid])
         until(partial(_is_idle, used), f"{child.name} is idle", 300)
         return used()
+
+
+def _up_cpu(stage: Stage, ours: Ours) -> float:
+    """Starts a new site with the shipped files and the same templates, until it is ready."""
+    checkout, folder = stage.checkout, stage.new_file("up")
+    shutil.copytree(checkout.root / "config", folder / "config")
+    shutil.copytree(ours.config / "templates", folder / "config/templates", dirs_exist_ok=True)
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("NOTIFY_")}
+    environ["PYTHONPATH"] = str(checkout.root)
+    command = [str(checkout.python), "-m", "notify", "up"]
+    with ending([Child(command, environ, folder / "log", folder)]) as (up,):
+        up.until_said("curl", 600)
+        return precise_cpu_seconds(family([up.pid]))
 
 
 def _is_idle(used: Callable[[], float]) -> bool:

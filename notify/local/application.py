@@ -106,8 +106,10 @@ class SampleApplication:
     def api_answers(self) -> bool:
         """Whether the API answers at all, which it also does while its servers are away."""
         try:
-            self.request("GET", "/v1/templates")
-        except Unavailable:
+            with closing(HTTPConnection(self._address, timeout=_TIMEOUT)) as connection:
+                connection.request("GET", "/ready")
+                connection.getresponse().read()
+        except (OSError, HTTPException):
             return False
         return True
 

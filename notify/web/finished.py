@@ -1,6 +1,7 @@
 """The threads in which finished email is accepted, from SMTP and ``POST /v1/emails``."""
 
 import asyncio
+import re
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
@@ -23,6 +24,9 @@ _LARGE_THREADS: Final = ThreadPoolExecutor(1, thread_name_prefix="large-emails")
 _SMALL_THREADS: Final = ThreadPoolExecutor(32, thread_name_prefix="emails")
 # An email of up to this size is checked on the event loop, which takes about a millisecond.
 _GROUPED: Final = 262_144
+_GROUPED_HEADERS: Final = 4096
+_PLAIN_BYTES: Final = b"\t\r\n" + bytes(range(ord(" "), ord("~") + 1))
+_OTHER_CHARSET: Final = re.compile(rb"=\?(?!utf-8\?)[^?\s]*+\?[bq]\?", re.IGNORECASE)
 
 
 async def accept_email(
@@ -43,12 +47,19 @@ async def accept_relayed(
 
     As over HTTP, a group has one key and one priority.
     """
-    if len(email.recipients) > 1 or len(email.content) > _GROUPED:
+    if len(email.recipients) > 1 or not _is_quick_to_check(email.content):
         return (await accept_email(services, key, email))[0]
     (submission,) = submit_finished(services, key, email, None)
     kind = key, submission.admission.priority
     await groups.join(kind, submission, partial(accept_requests, services, key))
     return [submission]
+
+
+def _is_quick_to_check(content: bytes) -> bool:
+    """Encoding a long subject, or detecting a header's charset, can take up to a second."""
+    headers, is_short, _ = content[:_GROUPED_HEADERS].partition(b"\r\n\r\n")
+    is_unusual = headers.translate(None, _PLAIN_BYTES) or _OTHER_CHARSET.search(headers)
+    return len(content) <= _GROUPED and bool(is_short) and not is_unusual
 
 
 def _was_sent_otherwise(services: Services, first: Submission) -> bool:

@@ -90,6 +90,7 @@ class RecipientFile:
         for chunk in self._table.chunks():
             self._content.update(chunk)
         self._checked: CheckedRows | None = None
+        self._checked_without = RepeatedRows()
         self.left_out = RepeatedRows()
         """The rows that ``rows`` passes over."""
         self.notice = ""
@@ -188,7 +189,8 @@ class RecipientFile:
 
         Raises ``InvalidInput`` if the file cannot be split into rows, or changes while it is read.
         """
-        if self._checked:
+        # A concurrent command may have stored the batch first, with other rows left out.
+        if self._checked and self.left_out == self._checked_without:
             self._table.check_unchanged()
             yield from self._checked.rows(partial(self._read, batch), after)
         else:
@@ -197,7 +199,7 @@ class RecipientFile:
     def check_rows(self, batch: str) -> Iterator[Row]:
         """Like ``rows``, for the check of a new batch. ``rows`` then need not build them again."""
         self.close()
-        self._checked = CheckedRows()
+        self._checked, self._checked_without = CheckedRows(), self.left_out
         return self._checked.keeping(self._read(batch, 0))
 
     def close(self) -> None:

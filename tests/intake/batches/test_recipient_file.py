@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from notify.batches import checked_rows
+from notify.batches.batch import RepeatedRows
 from notify.batches.columns import RowBuilder
 from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
 from notify.core.clock import site_now
@@ -273,3 +274,10 @@ def test_a_file_that_changes_after_its_check_gives_no_row(opening, tmp_path):
         file.write(TEXT)
     with pytest.raises(InvalidInput, match="was changed while it was read"):
         next(source.rows("b"))
+
+
+def test_checked_rows_stay_out_if_a_concurrent_command_has_left_them_out(opening):
+    source = opening((HEAD + TEXT * 3).encode())
+    assert [each.number for each in source.check_rows("b")] == [2, 3, 4]
+    source.left_out = RepeatedRows(rows=1, spans=[[3, 3]], sent_by=["earlier"])
+    assert [each.number for each in source.rows("b")] == [2, 4]

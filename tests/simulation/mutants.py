@@ -273,7 +273,9 @@ SCHEDULE_MUTANTS = {
 }
 SEQUENCE_MUTANTS = {
     "a-repeat-completes-nothing": Mutant(
-        "notify.intake.sequences.starting", "self._missing_steps(plan, people)", "[]"
+        "notify.intake.sequences.starting",
+        "self._missing_steps(self._own(self.stored))",
+        "self._own(self.stored) and []",
     ),
     "a-repeat-outlasts-the-claims": Mutant(
         "notify.intake.sequences.starting",
@@ -288,13 +290,13 @@ SEQUENCE_MUTANTS = {
     ),
     "an-ending-is-noted-first": Mutant(
         "notify.operations.sequences.ending",
-        "    stopped = (each for each",
+        "    facts = {",
         "    first = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by, how=how)\n"
         '    stores.sequences.end(plan, "acknowledged", first)\n'
-        "    stopped = (each for each",
+        "    facts = {",
     ),
     "an-acknowledgement-stops-every-step": Mutant(
-        "notify.operations.sequences.ending", " if not each.even_if_acknowledged)", ")"
+        "notify.operations.sequences.ending", "or not each.even_if_acknowledged", "or True"
     ),
     "an-erasure-spares-the-steps-for-others": Mutant(
         "notify.intake.sequences.steps", "{ABOUT_LABEL: plan.person}", "{}"

@@ -235,13 +235,14 @@ class SequenceHistory:
         """An ending that has crashed may have stopped some steps. Their statuses say which."""
         if not (known := [each for each in self.requests if self._is_known(each) and each.steps]):
             return
-        request = self.random.choice(known)
+        running = [each for each in known if "running" in each.states(self.world.now)]
+        request = self.random.choice(known + running * 3)
         states = request.states(self.world.now)
         self._note("makes", request.id, ending)
         call = partial(self.shop.end, request, ending)
         for _ in range(self.random.choice([1, 2])):
             try:
-                survived = self._call(call, places=16 + 8 * len(request.steps))
+                survived = self._call(call, places=28)
             except SequenceCancelled:
                 if states != {"cancelled"}:
                     self.found.append(f"{request.id} cannot be {ending}")

@@ -236,6 +236,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     somebody_opts_out(stage)
     a_reply_has_no_sender(stage, replies_url)
     a_receipt_is_misdirected(stage)
+    a_provider_blocks_sms(stage)
     codes_need_a_second_try(stage)
     the_last_receipts_come(stage)
     a_callback_has_no_application(stage)
@@ -374,6 +375,25 @@ def a_receipt_is_misdirected(stage: Stage) -> None:
         eventually(lambda: stores.records.get(text.id), "the record")
         stores.publisher.publish(RECEIPTS, encode_receipt(receipt))
     stage.witness.until("NotifyReceiptsMissed/account", seconds=90)
+
+
+def a_provider_blocks_sms(stage: Stage) -> None:
+    alert = "NotifyCapped/blocked"
+
+    def block(publisher: Publisher) -> bool:
+        now = datetime.now(UTC)
+        blocked = {"state": ReceiptState.UNDELIVERED, "at": now, "received_at": now}
+        for _ in range(4):
+            receipt = DeliveryReceipt(
+                channel="sms", provider="standby", id=uuid4().hex, unwanted=True, **blocked
+            )
+            publisher.publish(RECEIPTS, encode_receipt(receipt))
+        time.sleep(0.2)
+        stage.witness.look()
+        return alert in stage.witness.seen
+
+    with closing(Publisher(stage.deployment.settings.broker)) as publisher:
+        eventually(partial(block, publisher), alert, 60)
 
 
 def codes_need_a_second_try(stage: Stage) -> None:

@@ -8,19 +8,18 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from itertools import product
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import quote, unquote, urlsplit
-
-import requests
-from requests.adapters import HTTPAdapter
-from requests.auth import HTTPBasicAuth
 
 from notify.broker.topology import Policy, Topology
 from notify.config import BrokerSettings
-from notify.config.certificates import certificate_problem, verifying_context
+from notify.config.certificates import certificate_problem
 from notify.core.lifetimes import has_expired
 from notify.errors import ManagementUnavailable, TopologyMismatch
 from notify.telemetry.rotation import rotating
+
+if TYPE_CHECKING:
+    from requests import Response
 
 _TIMEOUT = 10.0
 _NOT_ALLOWED = "the user lacks a tag or permission"
@@ -78,7 +77,7 @@ def is_down(queue: Mapping[str, Any]) -> bool:
 
 
 class _Unauthorized(Exception):
-    def __init__(self, response: requests.Response) -> None:
+    def __init__(self, response: "Response") -> None:
         self.response = response
 
 
@@ -95,13 +94,14 @@ class Management:
         self._open(self._logins.current)
 
     def _open(self, login: tuple[str, str | None]) -> None:
+        # requests takes 3 MB, and the API and most commands never ask the management API.
+        from notify.broker.management_session import open_session
+
         urls, trusted = self._login = login
         self._opened = time.monotonic()
         self._nodes = [_Node.at(each.strip()) for each in urls.split(",")]
-        self._session = requests.Session()
-        self._session.trust_env = False
-        if any(node.base.startswith("https:") for node in self._nodes):
-            self._session.mount("https://", _TlsAdapter(trusted))
+        uses_tls = any(node.base.startswith("https:") for node in self._nodes)
+        self._session = open_session(trusted, uses_tls=uses_tls)
 
     @property
     def _base(self) -> str:
@@ -280,10 +280,8 @@ class Management:
     def _put(self, path: str, body: Mapping[str, Any]) -> None:
         self._checked(self._request("PUT", path, body))
 
-    def _request(
-        self, method: str, path: str, body: Mapping[str, Any] | None = None
-    ) -> requests.Response:
-        def attempt(login: tuple[str, str | None]) -> requests.Response:
+    def _request(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> "Response":
+        def attempt(login: tuple[str, str | None]) -> "Response":
             if login != self._login or has_expired(self._opened):
                 self._session.close()
                 self._open(login)
@@ -298,9 +296,7 @@ class Management:
         except _Unauthorized as refusal:
             return refusal.response
 
-    def _ask_nodes(
-        self, method: str, path: str, body: Mapping[str, Any] | None
-    ) -> requests.Response:
+    def _ask_nodes(self, method: str, path: str, body: Mapping[str, Any] | None) -> "Response":
         # All our requests are idempotent, so a failed one is repeated on the next node.
         for remaining in range(len(self._nodes) - 1, -1, -1):
             node = self._nodes[0]
@@ -311,9 +307,9 @@ class Management:
                     json=body,
                     timeout=_TIMEOUT,
                     # requests would encode text as Latin-1, which RabbitMQ does not read.
-                    auth=HTTPBasicAuth(node.user.encode(), node.password.encode()),
+                    auth=(node.user.encode(), node.password.encode()),
                 )
-            except requests.RequestException as error:
+            except OSError as error:  # the base of requests' errors
                 self._nodes = [*self._nodes[1:], node]
                 if not remaining:
                     address = urlsplit(node.base).netloc
@@ -323,7 +319,7 @@ class Management:
                     ) from error
         raise AssertionError("there is at least one node")
 
-    def _checked(self, response: requests.Response) -> requests.Response:
+    def _checked(self, response: "Response") -> "Response":
         if response.ok:
             return response
         hint = {
@@ -336,7 +332,7 @@ class Management:
         raise error.lasting_if(response.status_code in (401, 403))
 
 
-def _why_refused(response: requests.Response) -> str:
+def _why_refused(response: "Response") -> str:
     """RabbitMQ responds with 401 both to a wrong password and to a user who lacks a tag."""
     try:
         reason = str(response.json()["reason"])
@@ -359,23 +355,3 @@ def _effective_policy(policies: Sequence[Mapping[str, Any]], queue: str) -> Mapp
             if policy["apply-to"] in _FOR_QUEUES and re.search(policy["pattern"], queue):
                 return dict(policy["definition"])
     return {}
-
-
-class _TlsAdapter(HTTPAdapter):
-    """Verifies servers against certificates given as PEM text; requests itself needs a file.
-
-    Without any it trusts the machine's certificate authorities and certifi's.
-    """
-
-    def __init__(self, certificates: str | None) -> None:
-        self._certificates = certificates
-        super().__init__()
-
-    def init_poolmanager(self, *arguments: Any, **options: Any) -> None:
-        context = verifying_context(self._certificates)
-        super().init_poolmanager(*arguments, ssl_context=context, **options)
-
-    def cert_verify(self, conn: Any, url: str, verify: Any, cert: Any) -> None:
-        """Adds certifi's authorities unless some were given. The context verifies in any case."""
-        if self._certificates is None:
-            super().cert_verify(conn, url, verify, cert)

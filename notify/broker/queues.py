@@ -18,8 +18,6 @@ from notify.config import BrokerSettings
 from notify.core.lifetimes import has_expired
 from notify.errors import BrokerUnavailable, TopologyMismatch
 
-DOWN_REMEDY: Final = "free RabbitMQ's disk if it is full, then restart RabbitMQ"
-
 # Seconds: how long ``SharedDepths`` waits for an answer, and then leaves RabbitMQ alone.
 _PATIENCE: Final = 1.0
 _SILENCE: Final = 5.0

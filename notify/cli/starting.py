@@ -13,6 +13,7 @@ _WITHOUT_REDIS: Final = (
     *("", "init", "config", "template", "runbook", "api-key", "console-user", "callback"),
     *("receipt", "up", "drill"),
 )
+_WITH_REQUESTS: Final = ("worker", "exporter")
 
 
 def shorten_start(command: str) -> None:
@@ -23,18 +24,22 @@ def shorten_start(command: str) -> None:
     # Otherwise pydantic reads the entry points of every installed package.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "1")
     if command not in _WITHOUT_REDIS:
-        _import_redis_alone()
+        # redis-py would load OpenTelemetry's SDK, for metrics that Notify does not use.
+        _import_without("redis", "opentelemetry")
+    if command in _WITH_REQUESTS:
+        # requests would load this second detector of encodings, which only files and emails need.
+        _import_without("requests", "chardet")
 
 
-def _import_redis_alone() -> None:
-    """Keeps redis-py from loading OpenTelemetry's SDK, for metrics that Notify does not use.
+def _import_without(library: str, optional: str) -> None:
+    """Imports a library as if an optional one were not installed, which saves megabytes.
 
-    That saves about 2 MB and 50 ms in each process. Tracing can still import the SDK afterwards.
+    The optional one can still be imported afterwards.
     """
-    if "opentelemetry" in sys.modules:
+    if optional in sys.modules:
         return
-    sys.modules["opentelemetry"] = None  # type: ignore[assignment]
+    sys.modules[optional] = None  # type: ignore[assignment]
     try:
-        import_module("redis")
+        import_module(library)
     finally:
-        del sys.modules["opentelemetry"]
+        del sys.modules[optional]

@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from notify.broker import reach
 from notify.broker.management import Management, is_down
-from notify.broker.queues import DOWN_REMEDY, consumers
+from notify.broker.queues import consumers
 from notify.broker.topology import ARCHIVER_QUEUES, CONTENT, Topology, archiver_queues, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
@@ -25,7 +25,7 @@ from notify.doctor.checks import (
     warning,
 )
 from notify.errors import BrokerUnavailable, BrokerUntrusted, LedgerUnavailable
-from notify.lookup.queues import describe_down, paused_queues
+from notify.lookup.queues import DOWN_REMEDY, describe_down, paused_queues
 from notify.stores import Stores, provision
 from notify.worker.stopping import GRACE
 

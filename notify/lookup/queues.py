@@ -9,7 +9,7 @@ from typing import Final
 
 from notify.broker import topology
 from notify.broker.management import Management, QueueStatus
-from notify.broker.queues import DOWN_REMEDY, count_queues
+from notify.broker.queues import count_queues
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
 from notify.core.times import utc
@@ -20,6 +20,7 @@ from notify.stores import Stores, provision
 
 # Above this share of Redis's memory limit somebody should look.
 _MEMORY_ALARM: Final = 0.7
+DOWN_REMEDY: Final = "free RabbitMQ's disk if it is full, then restart RabbitMQ"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

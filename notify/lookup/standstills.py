@@ -7,9 +7,8 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING
 
-from notify.broker.queues import DOWN_REMEDY
+from notify.broker.management import Management, QueueStatus
 from notify.broker.topology import work_queue
 from notify.core.kinds import Kind
 from notify.core.record import Result, State
@@ -17,12 +16,10 @@ from notify.core.status import PENDING_STATES
 from notify.directory.restore.watch import HOLD_REMEDY, RestoreState
 from notify.errors import ConfigError, InvalidNotification, ManagementUnavailable
 from notify.lookup.provider_waits import channel_wait
+from notify.lookup.queues import DOWN_REMEDY
 from notify.lookup.story import Advice, Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
-
-if TYPE_CHECKING:
-    from notify.broker.management import Management, QueueStatus
 
 
 class Standstills:
@@ -116,18 +113,14 @@ class Standstills:
         return Advice(text, "notify doctor", "process-down")
 
     def _has_stopped(self, queue: str) -> bool:
-        with suppress(ManagementUnavailable), closing(self._management()) as api:
+        broker = self._stores.settings.broker
+        with suppress(ManagementUnavailable), closing(Management(broker)) as api:
             return bool(api.stopped([queue]))
         return False
 
     @cached_property
-    def _statuses(self) -> "dict[str, QueueStatus] | None":
-        with suppress(ManagementUnavailable), closing(self._management()) as api:
+    def _statuses(self) -> dict[str, QueueStatus] | None:
+        broker = self._stores.settings.broker
+        with suppress(ManagementUnavailable), closing(Management(broker)) as api:
             return api.queues()
         return None
-
-    def _management(self) -> "Management":
-        # Its HTTP client takes longer to import than a status to read.
-        from notify.broker.management import Management
-
-        return Management(self._stores.settings.broker)

@@ -12,6 +12,7 @@ from notify.errors import Unavailable
 from notify.lookup.advice import advise, needs_attention
 from notify.lookup.causes import cause_text
 from notify.lookup.naming import addressee, kind_or_channel, shown_labels
+from notify.lookup.queues import delay_queues, read_queues
 from notify.lookup.record_facts import record_facts
 from notify.lookup.replies import ReplyList
 from notify.lookup.run_outcome import failures
@@ -29,9 +30,6 @@ def possible_queues(story: Story, stores: Stores) -> QueueFacts:
     """Lists the queues in which an unknown notification may wait; None if RabbitMQ is down."""
     if story.state is not None:
         return []
-    # The management API's client takes longer to import than a status to read.
-    from notify.lookup.queues import delay_queues, read_queues
-
     delays = delay_queues(stores.settings)
     try:
         return [

@@ -22,7 +22,7 @@ UNNEEDED = {
     *("jinja2", "phonenumbers"),
     *("redbeat", "cronsim"),
     *("celery.beat", "celery.bin", "flower"),
-    *("rich", "aiosmtpd", "opentelemetry.sdk"),
+    *("rich", "aiosmtpd", "opentelemetry.sdk", "chardet"),
     *("dkim", "dns", "nacl"),
     *(f"notify.{room}" for room in ("archive", "archiver", "batches", "client", "operations")),
     *(f"notify.{room}" for room in ("schedules", "templates", "testing", "local", "drills")),
@@ -103,12 +103,14 @@ def test_beat_loads_no_http_client_and_no_archive(telling: Deployment, empty_url
     assert found & {"psycopg", "pycurl", "requests", "sqlalchemy"} == set()
 
 
-def test_the_api_loads_no_markdown_before_a_page_needs_it(telling: Deployment) -> None:
+def test_the_api_loads_no_markdown_or_http_client_before_a_page_needs_it(
+    telling: Deployment,
+) -> None:
     api = telling.api(console=True)
     assert api.stop() == 0
     found = loaded(api)
     assert "notify.web.console.runbooks" in found
-    assert "markdown_it" not in found
+    assert found.isdisjoint({"markdown_it", "requests"})
 
 
 def test_an_archiver_starts_without_the_templates() -> None:

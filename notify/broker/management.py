@@ -297,6 +297,9 @@ class Management:
             return refusal.response
 
     def _ask_nodes(self, method: str, path: str, body: Mapping[str, Any] | None) -> "Response":
+        from requests import RequestException
+        from requests.auth import HTTPBasicAuth
+
         # All our requests are idempotent, so a failed one is repeated on the next node.
         for remaining in range(len(self._nodes) - 1, -1, -1):
             node = self._nodes[0]
@@ -307,9 +310,9 @@ class Management:
                     json=body,
                     timeout=_TIMEOUT,
                     # requests would encode text as Latin-1, which RabbitMQ does not read.
-                    auth=(node.user.encode(), node.password.encode()),
+                    auth=HTTPBasicAuth(node.user.encode(), node.password.encode()),
                 )
-            except OSError as error:  # the base of requests' errors
+            except RequestException as error:
                 self._nodes = [*self._nodes[1:], node]
                 if not remaining:
                     address = urlsplit(node.base).netloc

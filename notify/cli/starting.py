@@ -26,6 +26,8 @@ def shorten_start(command: str) -> None:
     if command not in _WITHOUT_REDIS:
         # redis-py would load OpenTelemetry's SDK, for metrics that Notify does not use.
         _import_without("redis", "opentelemetry")
+        # tenacity would load Tornado, which comes with Flower.
+        _import_without("tenacity", "tornado")
     if command in _WITH_REQUESTS:
         # requests would load this second detector of encodings, which only files and emails need.
         _import_without("requests", "chardet")

@@ -22,7 +22,7 @@ UNNEEDED = {
     *("jinja2", "phonenumbers"),
     *("redbeat", "cronsim"),
     *("celery.beat", "celery.bin", "flower"),
-    *("rich", "aiosmtpd", "opentelemetry.sdk", "chardet"),
+    *("rich", "aiosmtpd", "opentelemetry.sdk", "chardet", "tornado"),
     *("dkim", "dns", "nacl"),
     *(f"notify.{room}" for room in ("archive", "archiver", "batches", "client", "operations")),
     *(f"notify.{room}" for room in ("schedules", "templates", "testing", "local", "drills")),

@@ -9,7 +9,10 @@ from notify.config.certificates import verifying_context
 
 
 def open_session(trusted: str | None, *, uses_tls: bool) -> requests.Session:
-    """``trusted`` has the certificate authorities as PEM text."""
+    """Returns an HTTP session that ignores the environment's proxies and logins.
+
+    ``trusted`` has the certificate authorities as PEM text.
+    """
     session = requests.Session()
     session.trust_env = False
     if uses_tls:

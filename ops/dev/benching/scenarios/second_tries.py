@@ -1,7 +1,6 @@
 """What second tries cost when none is needed: urgent SMS with receipts, with and without them."""
 
 import json
-import re
 import secrets
 import time
 from functools import partial
@@ -29,6 +28,7 @@ type = "profile"
 profile = "generic-http"
 values = { url = "${NOTIFY_SANDBOX_HTTP}/sms" }
 """
+_SWITCHED_OFF: Final = "[second_try]\npriorities = []\n"
 _RATE: Final = 20
 _DELIVERED: Final = "SELECT count(*) FROM notifications WHERE state = 'delivered'"
 _WITH_COPY: Final = "SELECT count(second_try_until) FROM notifications"
@@ -46,7 +46,7 @@ def run(stage: Stage) -> Findings:
         "NOTIFY_RECEIPTS_SECRET_FILE": str(secret),
     }
     shipped = site.ours.config.joinpath("channels/sms.toml").read_text(encoding="utf-8") + _STANDBY
-    files = {_WITHOUT: re.sub(r"(?m)^within = .*", "", shipped), _WITH: shipped}
+    files = {_WITHOUT: shipped + _SWITCHED_OFF, _WITH: shipped}
     contestants = [
         Contestant(name=name, run=partial(_measure, site, name, text), compared=False)
         for name, text in files.items()

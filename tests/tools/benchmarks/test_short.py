@@ -71,8 +71,8 @@ def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> N
         *("No fallbacks", "Half fall back"),
         *["`notify up`"] * 5,
         "Starting and acknowledging",
-        *["Few templates and rows"] * 7,
-        *["Many templates and rows"] * 4,
+        *["Few templates and rows"] * 8,
+        *["Many templates and rows"] * 5,
     ]
     assert done.stdout.count("Not compared") == sum(not (e.own or e.paired) for e in SCENARIOS)
 

@@ -19,7 +19,7 @@ pytestmark = [
 ]
 
 
-@pytest.fixture(params=["5bfd6457", "bf9d42e9", "a00493f2"])
+@pytest.fixture(params=["5bfd6457", "bf9d42e9", "a00493f2", "bf9b1040"])
 def release(request):
     return request.param
 

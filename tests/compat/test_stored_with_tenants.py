@@ -25,8 +25,9 @@ DIGESTS = {
     "5bfd6457": "digest-1a4eaeb275f54819a7158501",
     "bf9d42e9": "digest-71b3ae4ee9384be160ef374c",
     "a00493f2": "digest-d293edc48da2468f434e2d5e",
+    "bf9b1040": "digest-9666838cbe03e3351b8bb1c7",
 }
-COMMANDS = dict(zip(DIGESTS, (84, 86, 89, 99, 136, 153), strict=True))
+COMMANDS = dict(zip(DIGESTS, (84, 86, 89, 99, 136, 153, 154), strict=True))
 DAY = 24 * 3600
 
 
@@ -93,10 +94,11 @@ def test_every_command_and_route_shows_what_the_release_showed(site, release):
     # The first word of a route says which API key asked, and what its path leaves out.
     callers = {"GET": ("shop", ""), "portal": ("portal", "/v1")}
     routes = [asked for asked in expected if asked.split()[0] in callers]
-    # What 0.8 and 0.9 have added in other forms has its own tests.
-    others = (*callers, "content", "wait", "usage", "planner", "sequence")
+    # What the releases since 0.8 have added in other forms has its own tests.
+    others = (*callers, "content", "wait", "usage", "planner", "sequence", "clinic")
     commands = {asked: shown for asked, shown in expected.items() if asked.split()[0] not in others}
-    assert (len(commands), len(routes)) == (COMMANDS[release], 32 if release == "a00493f2" else 31)
+    assert len(commands) == COMMANDS[release]
+    assert len(routes) == (32 if release in since("a00493f2") else 31)
     site.compare(commands)
     for route in routes:
         word, path = route.split()
@@ -140,6 +142,9 @@ def test_the_runs_and_notifications_that_waited_finish_once(due_site, release):
         sent += ["planner:series-queued:first:email", "tracker:queued-listed"]
         failed += ["wiki:smtp-e51e9e0450ac8ae6a137cc6d1fdab189"]
         skipped += ["courier:queued-promo"]
+    if release in since("bf9b1040"):
+        sent += ["clinic:queued-lakeside", "clinic:queued-hillside", "clinic:recall:sms"]
+        sent += ["twice:pending"]  # Its second try follows a queued receipt.
     until_received(site, sent)
     for id, state in {
         **dict.fromkeys(runs, "routed"),

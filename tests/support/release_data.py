@@ -35,7 +35,7 @@ from tests.support.deployment import Deployment, Process
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
-PREVIOUS = "a00493f2"
+PREVIOUS = "bf9b1040"
 """The commit of the latest release. Change it when a release is made."""
 RELEASES = Path(__file__).parents[1] / "compat/releases"
 DATABASES = ("sqlite", "postgresql")
@@ -270,19 +270,24 @@ def notification_in(message: dict[str, Any]) -> Notification:
 
 
 def under_current_keys(command: str, printed: Any) -> Any:
-    """Releases up to 0.9.0 printed some values twice. This keeps them under today's keys only."""
+    """Releases up to 0.9.0 printed some values twice. This keeps them under today's keys only.
+
+    The sample of 0.10.0 also has each occurrence's ``outcome``, which that release did not print.
+    """
     if isinstance(printed, list):
         return [under_current_keys(command, each) for each in printed]
-    if command.startswith("schedule show") and "definition" in printed:
-        today = {k: v for k, v in printed.items() if k not in ("definition", "zone", "history")}
+    if command.startswith("schedule show") and "history" in printed:
         history = [
             {k: v for k, v in each.items() if k not in ("outcome", "count")}
-            for each in printed.get("history", ())
+            for each in printed["history"]
         ]
+        printed = printed | {"history": history}
+    if command.startswith("schedule show") and "definition" in printed:
+        today = {k: v for k, v in printed.items() if k not in ("definition", "zone")}
         definition = dict(printed["definition"])
         if definition.get("misfire") == {"policy": "run-latest", "cap": 10}:
             del definition["misfire"]  # A default is not shown.
-        return definition | today | ({"history": history} if history else {})
+        return definition | today
     if command.startswith("dead show") and printed.get("replays"):
         renamed = {"seq": "number"}
         replays = [{renamed.get(k, k): v for k, v in e.items()} for e in printed["replays"]]

@@ -49,9 +49,6 @@ _DRAINED_AFTER: Final = 1.0
 # A nack on a channel that is younger than this many seconds means that the queue is full.
 _FRESH_CHANNEL: Final = 1.0
 
-CLIENT_PROPERTIES: Final = {"notify_revision": 5}
-"""The API of 0.9.0 refuses finished email and conditions while a worker's connection lacks this."""
-
 
 class Connection:
     """A connection for one thread at a time; other threads may only call ``wake``.
@@ -415,7 +412,7 @@ def _parameters(
         socket_timeout=timeout,
         # This one covers TCP, TLS and the AMQP handshake together.
         stack_timeout=timeout,
-        client_properties={"connection_name": consumer or "notify", **CLIENT_PROPERTIES},
+        client_properties={"connection_name": consumer or "notify"},
     )
 
 

@@ -48,4 +48,4 @@ def _drop(values: Any, path: Sequence[str]) -> Iterator[str]:
 
 
 def _note(name: str, instead: str) -> str:
-    return f"{name}: is ignored; {instead}. Remove it once no return to 0.9.0 is planned"
+    return f"{name}: is ignored; {instead}. You can remove it"

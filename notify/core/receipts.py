@@ -18,8 +18,7 @@ _OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
 
 CLICKED: Final = "clicked"
 CLICK_CODE: Final = "(clicked)"
-"""With the state ``UNLISTED``, this is a click. No vendor's status is stored with parentheses.
-Release 0.9 can read that form, and takes no action on it."""
+"""With the state ``UNLISTED``, this is a click. No vendor's status is stored with parentheses."""
 
 
 class ReceiptState(StrEnum):

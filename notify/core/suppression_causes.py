@@ -5,8 +5,7 @@ Each cause is one field, whose name says what it is, and whose value has its tim
 the time of the latest STOP or complaint. 0.7 and earlier releases stored only those. So
 whatever they say beyond the causes is a cause too.
 
-A cause's tenant follows its purpose after an "@". 0.9.0 reads that as a part of the purpose, and so
-stops every tenant's messages.
+A cause's tenant follows its purpose after an "@".
 
 A cause has no comment of its own: an erasure removes only ``by``.
 """

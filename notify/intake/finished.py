@@ -15,7 +15,7 @@ from typing import Final
 from notify.config import Settings
 from notify.core import mime
 from notify.core.email_fields import MAX_NAME, Mailbox, name_problem, read_mailbox
-from notify.core.labels import CATEGORY_LABEL, FIRST_ID_LABEL, ONE_CLICK_LABEL, SUBMISSION_LABEL
+from notify.core.labels import CATEGORY_LABEL, FIRST_ID_LABEL, SUBMISSION_LABEL
 from notify.core.notification import MAX_ID, MAX_LABEL_VALUE, MAX_LABELS, PRIORITIES, new_id
 from notify.core.thread_ids import message_id_prefix
 from notify.errors import InvalidNotification
@@ -99,8 +99,6 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
             problem = f"is too long to number its recipients; an id has at most {MAX_ID} characters"
             raise InvalidNotification("id", problem)
         labels[FIRST_ID_LABEL] = email.id
-    if mime.first_value(headers, "list-unsubscribe"):
-        labels[ONE_CLICK_LABEL] = "false"
 
     def id_of(number: int, identity: str) -> str:
         if email.id is None:

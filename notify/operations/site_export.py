@@ -40,7 +40,6 @@ def export_site(settings: Settings, templates: Templates) -> dict[str, Any]:
         "address_channels": sorted(ADDRESS_CHANNELS),
         "preference_channels": sorted(PREFERENCE_CHANNELS),
         "to_fields": sorted(TO_FIELDS),
-        "one_phone": True,  # for the fake client of 0.9.0
         "account_providers": {
             each.name: {
                 "channel": name,

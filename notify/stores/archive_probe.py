@@ -126,12 +126,8 @@ def _open_read_only(file: Path) -> "sqlite3.Connection":
     return sqlite3.connect(f"{file.absolute().as_uri()}?{mode}", uri=True, timeout=1)
 
 
-def print_progress(**_: object) -> None:
-    """The child's program. It reads the URL from standard input, because of the password.
-
-    After an upgrade in place, its parent may be a running worker of 0.9, which passes ``whole``
-    and refuses unknown fields.
-    """
+def print_progress() -> None:
+    """The child's program. It reads the URL from standard input, because of the password."""
     _load_libraries()
     sys.stdout.write("loaded\n")
     sys.stdout.flush()

@@ -47,7 +47,6 @@ def deliver_alone(
         "redelivered": redelivered,
         "on_trial": on_trial,
         "moved": envelope.moved,
-        "not_attempted": _NOT_ATTEMPTED,  # After a rollback in place, the child is of 0.9.
     }
     code = in_thread(_run_child, pipeline.name, ascii_json(document), pipeline.pause)
     # The worker's SIGTERM kills the child only while that starts, before it has a handler.
@@ -93,7 +92,7 @@ def main(channel: str, document: dict[str, Any]) -> int:
     stopping = Flag()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     envelope = decode(document["headers"], document["notification"])
-    envelope = envelope.evolve(moved=document.get("moved", False))
+    envelope = envelope.evolve(moved=document["moved"])
     factory = PipelineFactory(settings, stopping.wait)
     pipelines = factory.pipelines(channel, is_bulk=envelope.moved)
     pipeline = pipelines.of(envelope.kind)

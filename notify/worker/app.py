@@ -14,7 +14,6 @@ from celery.app.amqp import AMQP
 from kombu.entity import Exchange, Queue, binding
 
 from notify.broker import topology
-from notify.broker.connection import CLIENT_PROPERTIES
 from notify.config import Settings, load_settings
 from notify.worker.kombu_internals import VerifiedConnection
 
@@ -42,7 +41,6 @@ def celery_settings(settings: Settings) -> dict[str, Any]:
         "broker_url": ";".join(settings.broker.urls),
         "broker_heartbeat": settings.broker.heartbeat,
         "broker_transport_options": {
-            "client_properties": {**CLIENT_PROPERTIES},
             # Confirms on Celery's own connections would let an alarm stop the consumer; what must
             # be confirmed goes through notify.broker.
             "confirm_publish": False,

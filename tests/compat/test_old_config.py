@@ -195,7 +195,7 @@ def test_only_config_check_mentions_a_withdrawn_key_or_variable(deployment):
     care, variable = checked.stderr.splitlines()
     assert "notify.toml: care: is ignored; notify-replay.timer" in care
     assert "NOTIFY_ARCHIVE_BATCH_SIZE: is ignored" in variable
-    assert variable.endswith("Remove it once no return to 0.9.0 is planned")
+    assert variable.endswith("You can remove it")
     assert deployment.cli("queues").stderr == ""
     assert deployment.cli("config", "reference", "care").returncode == 2
 

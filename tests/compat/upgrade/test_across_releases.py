@@ -10,7 +10,7 @@ import pytest
 
 from notify.archive import DeadLetterStore
 from tests.compat.upgrade.releases import TODAY, Release, feed, logged_errors
-from tests.compat.upgrade.traffic import Traffic, send_finished_email
+from tests.compat.upgrade.traffic import Traffic
 from tests.support.waiting import eventually
 from tests.support.workflows.shop import SCOPES, Shop
 
@@ -40,11 +40,6 @@ with Schedules(load_settings()) as schedules:
         if datetime.now(UTC) < at:
             break
 main(["send", "--file", f"{folder}/rows.csv", "--name", name, "--yes"])
-"""
-WORKERS = """
-from notify import load_settings
-from notify.operations.old_workers import worker_revisions
-print(*(worker_revisions(load_settings()) or {}).values())
 """
 
 
@@ -192,20 +187,3 @@ def test_an_upgrade_a_rollback_and_an_upgrade_refuse_lose_and_double_nothing(sho
     with closing(DeadLetterStore(deployment.environ["NOTIFY_ARCHIVE_URL"])) as store:
         assert store.version() == TODAY.schema
     assert logged_errors(deployment) == []
-
-
-@pytest.mark.parametrize("empty_url", ["sqlite"], indirect=True)
-def test_its_api_accepts_finished_email_and_conditions_for_a_new_worker(shop, previous):
-    """An API of 0.9.0 refuses both if RabbitMQ lists a worker without ``notify_revision = 5``."""
-    deployment, shop.urls = shop.deployment, shop.urls[:1]
-    shop.key = deployment.api_key("shop", *SCOPES.split())
-    TODAY.start(deployment, "worker", "normal")
-    listed = eventually(
-        lambda: previous.python(deployment, "-c", WORKERS).stdout.split(), "the worker", 60
-    )
-    assert listed == ["5"]
-    previous.api(deployment, shop.urls[0])
-    run = shop.run("run", "choice", shop.store("ada"))
-    for id in (*send_finished_email(shop, 1), f"{run}:email"):
-        deployment.until_sent(id)
-    assert shop.refusals == []

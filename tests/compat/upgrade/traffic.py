@@ -77,7 +77,7 @@ class Traffic(threading.Thread):
     def _finished_email(self, n: int) -> None:
         # The repeat goes to the other API.
         for _ in range(2):
-            for id in send_finished_email(self.shop, n):
+            for id in _send_finished_email(self.shop, n):
                 self._arrives(id)
 
     def _conditions(self, n: int) -> None:
@@ -137,7 +137,7 @@ class Traffic(threading.Thread):
                 self._stopped("unsubscribe link", f"{id}:email", id, "skipped")
 
 
-def send_finished_email(shop: Shop, n: int) -> list[str]:
+def _send_finished_email(shop: Shop, n: int) -> list[str]:
     """Returns the ids of its two recipients."""
     to = [f"f{n}@example.com", f"g{n}@example.com"]
     mime = f"From: shop@example.com\r\nTo: {', '.join(to)}\r\nSubject: Hi\r\n\r\nHello\r\n"

@@ -8,6 +8,7 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from notify import Notification, load_settings
+from notify.core.notification import MAX_LABELS
 from notify.core.required_email import is_required_email
 from notify.errors import InvalidNotification
 from notify.intake import build
@@ -86,9 +87,16 @@ def test_a_raw_name_and_subject_are_read_in_the_charset_of_the_text(site):
 
 
 @pytest.mark.parametrize("id", [None, "by-http"])
-def test_no_worker_adds_one_click_not_even_one_of_0_9(site, id):
+def test_a_list_header_alone_promises_no_one_click(site, id):
     email = built(site, b"List-Unsubscribe: <https://example.org/issues/7>\n" + DATED, id=id)
-    assert (one_click_link(email), email.labels["notify.one_click"]) == (None, "false")
+    assert one_click_link(email) is None
+    assert "notify.one_click" not in email.labels
+
+
+def test_an_email_that_0_10_stored_with_its_label_beyond_the_limit_is_still_read(site):
+    labels = {f"label-{n}": "x" for n in range(MAX_LABELS)} | {"notify.one_click": "false"}
+    stored = built(site, DATED).to_dict() | {"labels": labels}
+    assert Notification.from_dict(stored).labels == labels
 
 
 @pytest.mark.parametrize("id", [None, "shop:7"])

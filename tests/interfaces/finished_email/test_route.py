@@ -1,13 +1,11 @@
 """``POST /v1/emails``: its ids, repeats, cancellations, rates and consent."""
 
 from base64 import encodebytes
-from contextlib import closing
 from uuid import uuid4
 
 import pytest
 
 from notify import Client
-from notify.broker.management import Management
 from notify.errors import InvalidNotification
 from tests.interfaces.finished_email.site import DEFERRED, address, as_bytes, mail, with_image
 from tests.support.waiting import eventually
@@ -220,13 +218,3 @@ def test_the_python_client_sends_to_all_or_to_nobody(site):
     site.settle()
     assert [len(site.arrivals(each)) for each in (ada, bob)] == [1, 1]
     assert not site.deployment.store.get(id)
-
-
-def test_every_connection_of_a_worker_has_the_revision_that_0_9_requires(site):
-    def consumers_and_publishers():
-        with closing(Management(site.deployment.settings.broker)) as api:
-            clients = [each["client_properties"] for each in api.ask("/vhosts/{vhost}/connections")]
-        return clients if len({each["product"] for each in clients}) == 2 else None
-
-    clients = eventually(consumers_and_publishers, "the connections")
-    assert {each.get("notify_revision") for each in clients} == {5}

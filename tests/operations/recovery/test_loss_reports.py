@@ -2,8 +2,6 @@
 
 import json
 import logging
-import subprocess
-import sys
 import threading
 from contextlib import closing
 from dataclasses import asdict
@@ -86,15 +84,6 @@ def test_a_slow_look_at_the_archive_lets_its_caller_renew_a_lock(tmp_path, monke
     renewed, found = threading.Event(), ArchiveProgress(meta={"counter": 1})
     monkeypatch.setattr(ArchiveProbe, "_read_sqlite", lambda *_: renewed.wait(60) and found)
     assert ArchiveProbe(f"sqlite:///{tmp_path}/archive", meanwhile=renewed.set).result == found
-
-
-def test_the_probes_child_gives_a_worker_of_0_9_only_the_fields_that_it_knows(postgres):
-    program = "from notify.stores.archive_probe import print_progress; print_progress(whole=True)"
-    with postgres.database() as url:
-        output = subprocess.check_output([sys.executable, "-P", "-c", program], input=url.encode())
-    values = json.loads(output.partition(b"\n")[2])
-    assert {*values} <= {"meta", "changes", "problem", "is_missing", "has_schedules", "identity"}
-    assert values["meta"] and not values["problem"]
 
 
 def start(site, url):

@@ -29,7 +29,7 @@ def first_step(number: int) -> list[str]:
 
 
 def upgrading(part: str) -> list[str]:
-    return commands("guides/upgrading.md", "Upgrade from 0.9.0", part)
+    return commands("guides/upgrading.md", "Upgrade from 0.10.0", part)
 
 
 def rolling_back(part: str) -> list[str]:

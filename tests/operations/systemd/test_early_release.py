@@ -1,4 +1,4 @@
-"""A site of 0.8 is stopped for its upgrade, and no script returns to it.
+"""A site of 0.9 is stopped for its upgrade, and no script returns to it.
 
 The tests follow one machine, in this order. They need git's history.
 """
@@ -14,7 +14,7 @@ from tests.support.archive import next_schema
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
 
-RELEASE_0_8 = "bf9d42e9"
+RELEASE_0_9 = "a00493f2"
 SCHEMA = "SELECT version_num FROM alembic_version"
 DROP_IN = "/run/systemd/system/notify-worker@urgent.service.d/broken.conf"
 
@@ -22,7 +22,7 @@ DROP_IN = "/run/systemd/system/notify-worker@urgent.service.d/broken.conf"
 @pytest.fixture(scope="module")
 def early(bare: Host) -> str:
     """The version that is installed first."""
-    bare.install_release(RELEASE_0_8)
+    bare.install_release(RELEASE_0_9)
     bare.dead_letter("before")
     return bare.version()
 
@@ -47,7 +47,7 @@ def test_it_is_stopped_first_and_a_failure_is_not_rolled_back(bare: Host, early,
     bare.machine.write(DROP_IN, "[Service]\nRestart=no\nExecStartPre=/bin/false\n")
     ended = bare.machine.call([install, "--yes"])
     assert ended.returncode == 1, ended.stdout
-    steps = "stop the processes of 0.8.*backed up the archive.*notify prepare.*switch /opt"
+    steps = "stop the processes of 0.9.*backed up the archive.*notify prepare.*switch /opt"
     assert re.search(f"{steps}.*nothing was rolled back.*needs the backup", ended.stdout, re.S)
     assert bare.version().startswith("99.0.0+")
     assert early not in bare.run("ps", "-eww", "-o", "args")

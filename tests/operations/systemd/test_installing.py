@@ -292,8 +292,8 @@ echo "$(current_version),$(link_name previous),$(versions | sort | xargs)"
         ("works:1 works:2 rollback fails:2", "1,,1 2"),
         ("works:1 works:2 works:3 works:4", "4,3,2 3 4"),
         ("fails:1 works:2", "2,,2"),
-        ("works:0.9.0 fails:0.10.0", "0.9.0,,0.10.0 0.9.0"),
-        ("works:0.8.0 fails:0.10.0", "0.10.0,0.8.0,0.10.0 0.8.0"),
+        ("works:0.10.0 fails:0.11.0", "0.10.0,,0.10.0 0.11.0"),
+        ("works:0.9.0 fails:0.11.0", "0.11.0,0.9.0,0.11.0 0.9.0"),
     ],
 )
 def test_the_way_back_always_leads_to_a_version_that_worked(
@@ -319,8 +319,7 @@ check_way_back "$2" "nothing was changed"
     ("wanted", "schema", "is_refused"),
     [
         ("0.1.0+b1234567-py3.11", 13, True),
-        ("0.8.0+b1234567-py3.11", 13, True),
-        ("0.9.0+b1234567-py3.11", 13, False),
+        ("0.9.0+b1234567-py3.11", 13, True),
         ("0.10.0+b1234567-py3.11", 13, False),
         ("0.10.0+b1234567-py3.11", 12, True),
     ],

@@ -92,7 +92,7 @@ def test_a_vendors_click_is_read_without_its_link(settings, name):
     assert found.recipient_key == ("" if name == "ses" else hash_recipient("email", ADA))
     queued = encode_receipt(found).body.decode()
     assert "s3cret" not in queued and ADA not in queued
-    assert json.loads(queued)["state"] == "unlisted"  # which 0.9 reads, and takes no action on
+    assert json.loads(queued)["state"] == "unlisted"
     assert read_receipt(event, spec, scope, now) == "ignored"
     unsubscribing = json.loads(json.dumps(event).replace(LINK, f"{OWN}/token"))
     assert read_click(unsubscribing, spec, scope, now, OWN) is None

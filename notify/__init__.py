@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from notify.batches import run_batch
     from notify.client import Client, Sent
     from notify.config import Settings, load_settings
-    from notify.core.attachments import Attachment
-    from notify.core.inbox import InboxItem, InboxPage
+    from notify.core.directory.person import Person
+    from notify.core.directory.tenant import Tenant
+    from notify.core.fields.attachments import Attachment
     from notify.core.notification import Notification
-    from notify.core.person import Person
-    from notify.core.tenant import Tenant
+    from notify.core.workflows.inbox import InboxItem, InboxPage
     from notify.errors import (
         BrokerBlocked,
         BrokerUnavailable,
@@ -79,22 +79,22 @@ __all__ = [
 
 # Imported when first used: the sandbox and others of our programs need no broker client.
 _HOMES: Final = {
-    "Attachment": "notify.core.attachments",
+    "Attachment": "notify.core.fields.attachments",
     "attach": "notify.intake.attachments",
     "Client": "notify.client",
     "Endpoint": "notify.operations.tenants.endpoints",
     "Endpoints": "notify.operations.tenants.endpoints",
     "Inbox": "notify.operations.people.inbox",
-    "InboxItem": "notify.core.inbox",
-    "InboxPage": "notify.core.inbox",
+    "InboxItem": "notify.core.workflows.inbox",
+    "InboxPage": "notify.core.workflows.inbox",
     "Notification": "notify.core.notification",
     "People": "notify.operations.people.people",
-    "Person": "notify.core.person",
+    "Person": "notify.core.directory.person",
     "Schedules": "notify.schedules.store",
     "Sent": "notify.client",
     "Settings": "notify.config",
     "Templates": "notify.templates",
-    "Tenant": "notify.core.tenant",
+    "Tenant": "notify.core.directory.tenant",
     "Tenants": "notify.operations.tenants.tenants",
     "Topics": "notify.operations.people.topics",
     "load_settings": "notify.config",

@@ -11,16 +11,14 @@ from email.message import Message as EmailMessage
 from importlib import import_module
 from typing import Any, Final, Self
 
-from notify.broker import Outgoing, Publisher
-from notify.broker.publisher import AtHand
-from notify.broker.topology import DEAD, EXCHANGE, direct_to_queue
 from notify.config import Settings
 from notify.core import deadletter
-from notify.core.clock import site_now
 from notify.core.message import MAX_TEMPLATE_FILES, Envelope, Message, check_id, encode
 from notify.core.notification import Notification, new_id
-from notify.core.runs import PERSON
+from notify.core.time.clock import site_now
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification, NotifyError
+from notify.formats.recipients import load_numbering_plans
 from notify.intake import SendRequest, build, prepare
 from notify.intake.broadcasts import addressed_to
 from notify.intake.building import may_have_senders
@@ -28,7 +26,9 @@ from notify.intake.codes import urgent_if_code
 from notify.intake.events import as_event
 from notify.intake.finished import FinishedEmail, requests_of
 from notify.intake.request import TIMING
-from notify.recipients import load_numbering_plans
+from notify.stores.broker import Outgoing, Publisher
+from notify.stores.broker.publisher import AtHand
+from notify.stores.broker.topology import DEAD, EXCHANGE, direct_to_queue
 from notify.templates import Templates
 
 _SEND_FILES_EVERY: Final = 60.0

@@ -17,9 +17,9 @@ from hypothesis import settings
 # ruff: noqa: E402
 pytest.register_assert_rewrite("tests")
 
-from notify.broker.topology import Topology
-from notify.core.clock import SITE_CLOCK, SiteClock
-from notify.loop.runner import EventLoop
+from notify.core.time.clock import SITE_CLOCK, SiteClock
+from notify.runtime.loop.runner import EventLoop
+from notify.stores.broker.topology import Topology
 from notify.testing.sandbox import Sandbox
 from tests.support.archive.postgres import PostgresServer
 from tests.support.deployment import Deployment, new_archive

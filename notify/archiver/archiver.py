@@ -25,12 +25,12 @@ from notify.archiver.consumer import (
     read_dead_letter,
 )
 from notify.archiver.settling import read_receipt
-from notify.broker.topology import DEAD, RECEIPTS
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, StoreUnavailable
-from notify.loop.backoff import Backoff
-from notify.telemetry.logs import event, recurring
-from notify.telemetry.systemd import since
+from notify.runtime.loop.backoff import Backoff
+from notify.runtime.telemetry.logs import event, recurring
+from notify.runtime.telemetry.systemd import since
+from notify.stores.broker.topology import DEAD, RECEIPTS
 
 log = logging.getLogger(__name__)
 

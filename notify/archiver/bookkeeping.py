@@ -7,11 +7,11 @@ whatever is left: after a large batch, a run, a receipt or a dead letter.
 from contextlib import suppress
 from typing import Final
 
-from notify.archive.database import Connection
-from notify.archive.records.counter import move_checkpoint_within
-from notify.archive.records.results import skip_plain_changes
-from notify.directory.restore.sync import ChangeSync
 from notify.errors import Unavailable
+from notify.stores.archive.database import Connection
+from notify.stores.archive.records.counter import move_checkpoint_within
+from notify.stores.archive.records.results import skip_plain_changes
+from notify.stores.losses.sync import ChangeSync
 
 # For a larger batch, two more commits cost little, and other writers wait for its lock.
 SMALL_BATCH: Final = 200

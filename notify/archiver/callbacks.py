@@ -9,24 +9,24 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Final
 
-from notify.archive.callbacks import (
+from notify.config.callbacks import CallbackSettings
+from notify.core.lifecycle.callbacks import SEQUENCE_EVENTS
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.time.clock import site_now
+from notify.errors import InvalidNotification
+from notify.runtime.telemetry.logs import recurring
+from notify.runtime.telemetry.metrics import ArchiverMetrics
+from notify.stores.archive.callbacks import (
     OUTBOXES,
     Outbox,
     finish_callbacks,
     oldest_waiting_callbacks,
     waiting_callbacks,
 )
-from notify.archive.database import Database
-from notify.broker import Outgoing, Publisher
-from notify.broker.topology import encode_for_queue
-from notify.config.callbacks import CallbackSettings
-from notify.core.callbacks import SEQUENCE_EVENTS
-from notify.core.clock import site_now
-from notify.core.message import Envelope
-from notify.core.notification import Notification
-from notify.errors import InvalidNotification
-from notify.telemetry.logs import recurring
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.stores.archive.database import Database
+from notify.stores.broker import Outgoing, Publisher
+from notify.stores.broker.topology import encode_for_queue
 
 log = logging.getLogger(__name__)
 _BATCH_SIZE: Final = 500

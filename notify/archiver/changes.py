@@ -12,8 +12,15 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from notify.archive.acknowledgements import insert_acknowledgements
-from notify.archive.changes import (
+from notify.archiver.poller import Poll, Poller
+from notify.core.channels import CHANNELS
+from notify.core.directory.changes import PROVIDER_MODES, erased_with, suppressions_erased_with
+from notify.core.lifecycle.logged_send_at import SEND_ATS
+from notify.core.storage.archive_meta import COUNTER, IDENTITY, LAST_CHANGE, LAST_RECORD
+from notify.runtime.telemetry.jobs import Job
+from notify.runtime.telemetry.logs import event
+from notify.stores.archive.acknowledgements import insert_acknowledgements
+from notify.stores.archive.changes import (
     changes_after,
     current_states,
     has_others,
@@ -21,17 +28,10 @@ from notify.archive.changes import (
     save_changes,
     subjects_after,
 )
-from notify.archive.database import Database
-from notify.archive.meta import ensure_identity, identify
-from notify.archive.records.counter import move_checkpoint
-from notify.archiver.poller import Poll, Poller
-from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CHANGE, LAST_RECORD
-from notify.core.changes import PROVIDER_MODES, erased_with, suppressions_erased_with
-from notify.core.channels import CHANNELS
-from notify.core.logged_send_at import SEND_ATS
-from notify.directory.restore.sync import INDEXED, PAGE, ChangeSync, LogPage
-from notify.telemetry.jobs import Job
-from notify.telemetry.logs import event
+from notify.stores.archive.database import Database
+from notify.stores.archive.meta import ensure_identity, identify
+from notify.stores.archive.records.counter import move_checkpoint
+from notify.stores.losses.sync import INDEXED, PAGE, ChangeSync, LogPage
 
 log = logging.getLogger(__name__)
 

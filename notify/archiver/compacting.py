@@ -10,14 +10,14 @@ from datetime import UTC, datetime, timedelta
 from itertools import takewhile
 from typing import Final
 
-from notify.archive import RecordFilter, RecordStore
-from notify.core.record import NotificationRecord
-from notify.core.status import CLOSED_STATES, SENT_STATES
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.lifecycle.status import CLOSED_STATES, SENT_STATES
 from notify.errors import InvalidInput
-from notify.ledger.compaction import Archived, Compaction
-from notify.redis_client.sweeps import Sweeper
+from notify.runtime.telemetry.jobs import Job, repeating
 from notify.stores import Stores
-from notify.telemetry.jobs import Job, repeating
+from notify.stores.archive import RecordFilter, RecordStore
+from notify.stores.ledger.compaction import Archived, Compaction
+from notify.stores.redis.sweeps import Sweeper
 
 _PAGE: Final = 1000
 _CHECK_EVERY: Final = 30.0

@@ -14,12 +14,12 @@ from typing import Any, Final, TypeAlias
 
 from pika.exceptions import ChannelClosedByBroker
 
-from notify.broker.connection import connect as connect_to_broker
-from notify.broker.pika_internals import tolerate_undecodable_headers
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter, read
-from notify.core.lifetimes import has_expired
+from notify.core.time.lifetimes import has_expired
 from notify.errors import BrokerUnavailable
+from notify.stores.broker.connection import connect as connect_to_broker
+from notify.stores.broker.pika_internals import tolerate_undecodable_headers
 
 _NOT_FOUND: Final = 404
 

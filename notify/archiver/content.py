@@ -6,19 +6,19 @@ import time
 from collections.abc import Sequence
 from typing import Any, Final
 
-from notify.archive.content import PAGE, ContentHead
 from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
-from notify.broker.topology import CONTENT
-from notify.core.clock import site_now
-from notify.core.kept_content import KeptCopy, decode_kept
-from notify.core.times import micros
+from notify.core.lifecycle.kept_content import KeptCopy, decode_kept
+from notify.core.time.clock import site_now
+from notify.core.time.times import micros
 from notify.errors import LedgerUnavailable, MessageError, StoreUnavailable
+from notify.runtime.telemetry.jobs import Job, repeating
+from notify.runtime.telemetry.logs import recurring
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import Stores
+from notify.stores.archive.content import PAGE, ContentHead
+from notify.stores.broker.topology import CONTENT
 from notify.stores.erased_content import are_erased
 from notify.stores.erasure_check import require_all_erasures
-from notify.telemetry.jobs import Job, repeating
-from notify.telemetry.logs import recurring
-from notify.telemetry.metrics import ArchiverMetrics
 
 log = logging.getLogger(__name__)
 

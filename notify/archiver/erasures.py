@@ -10,15 +10,15 @@ import logging
 from collections.abc import Mapping
 from datetime import datetime
 
-from notify.archive import PrivacyStore
-from notify.archive.erasing import LetterHead
 from notify.archiver.poller import Poll
 from notify.core.deadletter import DeadLetter
+from notify.core.directory.person import Person
 from notify.core.kinds import Kind
-from notify.core.person import Person
+from notify.runtime.telemetry.logs import event
 from notify.stores import Stores
+from notify.stores.archive import PrivacyStore
+from notify.stores.archive.erasing import LetterHead
 from notify.stores.erasure_check import redis_has_all_erasures
-from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
 

@@ -9,14 +9,14 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from notify.archive.meta import read_meta
 from notify.archiver.poller import Poller
-from notify.core.archive_meta import CHECKPOINT
-from notify.directory.restore.archive_identity import is_another_archive
-from notify.directory.restore.sync import LogPage
+from notify.core.storage.archive_meta import CHECKPOINT
 from notify.errors import StoreUnavailable
+from notify.runtime.telemetry.jobs import Job, repeating
 from notify.stores import Stores
-from notify.telemetry.jobs import Job, repeating
+from notify.stores.archive.meta import read_meta
+from notify.stores.losses.archive_identity import is_another_archive
+from notify.stores.losses.sync import LogPage
 
 _STEP_EVERY: Final = 1.0
 _PROBE_EVERY: Final = 30.0

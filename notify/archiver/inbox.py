@@ -7,14 +7,14 @@ from typing import Any, Final
 
 from notify.archiver.archiver import Archiver, ArchiverQueue
 from notify.archiver.withdrawals import Withdrawals, are_withdrawn
-from notify.broker.topology import INBOX, archiver_queues
-from notify.core.inbox import NewItem, decode_item
+from notify.core.workflows.inbox import NewItem, decode_item
 from notify.errors import LedgerUnavailable, MessageError, StoreUnavailable
+from notify.runtime.telemetry.jobs import Job, repeating
+from notify.runtime.telemetry.logs import recurring
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import Stores
+from notify.stores.broker.topology import INBOX, archiver_queues
 from notify.stores.erasure_check import require_all_erasures
-from notify.telemetry.jobs import Job, repeating
-from notify.telemetry.logs import recurring
-from notify.telemetry.metrics import ArchiverMetrics
 
 log = logging.getLogger(__name__)
 

@@ -3,10 +3,10 @@
 import threading
 from typing import Final
 
-from notify.directory.addresses import AddressIndex
-from notify.directory.tenant_search import TenantSearch
-from notify.redis_client.sweeps import Sweeper
-from notify.telemetry.jobs import Job, repeating
+from notify.runtime.telemetry.jobs import Job, repeating
+from notify.stores.directory.addresses import AddressIndex
+from notify.stores.directory.tenant_search import TenantSearch
+from notify.stores.redis.sweeps import Sweeper
 
 # The change log shows what 0.3 or earlier has stored at once, so this scan of all keys can be rare.
 _EVERY: Final = 6 * 3600.0

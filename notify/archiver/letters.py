@@ -6,16 +6,16 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
 from notify.archiver.archiver import Archive
-from notify.broker import Publisher
-from notify.broker.topology import RETURN_EXCHANGE, encode_for_queue
 from notify.core.deadletter import DeadLetter, identity
+from notify.core.fields.traces import trace_id
 from notify.core.kinds import Kind
 from notify.core.message import ALONE, Envelope, decode
 from notify.core.outcomes import Reason
-from notify.core.traces import trace_id
 from notify.errors import MessageError, PublishError, StoreUnavailable, Unavailable
-from notify.telemetry.logs import event
-from notify.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
+from notify.runtime.telemetry.logs import event
+from notify.runtime.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import RETURN_EXCHANGE, encode_for_queue
 
 log = logging.getLogger(__name__)
 

@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
-from notify.core.archive_meta import LAST_CHANGE, WAITED_FOR
-from notify.directory.restore.archive_identity import has_history
-from notify.stores.archivers import LIVE_FOR, ArchiverNote, ArchiverRoll
+from notify.core.storage.archive_meta import LAST_CHANGE, WAITED_FOR
+from notify.stores.losses.archive_identity import has_history
+from notify.stores.losses.archivers import LIVE_FOR, ArchiverNote, ArchiverRoll
 
 ADVICE: Final = "give every host the same archive.url (notify runbook hosts-disagree)"
 

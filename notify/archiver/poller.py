@@ -11,13 +11,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from notify.archive.pending import Pending, RecentPending, read_pending
-from notify.core.archive_meta import COUNTER
-from notify.directory.restore.sync import LogPage
+from notify.core.storage.archive_meta import COUNTER
 from notify.errors import Unavailable
-from notify.redis_client.connection import Command
+from notify.runtime.telemetry.jobs import Job, repeating
 from notify.stores import Stores
-from notify.telemetry.jobs import Job, repeating
+from notify.stores.archive.pending import Pending, RecentPending, read_pending
+from notify.stores.losses.sync import LogPage
+from notify.stores.redis.connection import Command
 
 _INTERVAL: Final = 0.25
 # A job also makes a step after so many seconds without work, which shows that it is alive.

@@ -5,15 +5,15 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Final
 
-from notify.archive.callbacks import add_opt_out_callback
-from notify.archive.records import RecordFilter, RecordStore
-from notify.core.callbacks import OptOutReason
-from notify.core.record import NotificationRecord, State
-from notify.core.replies import Reply, ReplyText, is_in_conversation
-from notify.directory.suppressions import SuppressionList
+from notify.core.directory.replies import Reply, ReplyText, is_in_conversation
+from notify.core.lifecycle.callbacks import OptOutReason
+from notify.core.lifecycle.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.recipients import all_forms, hash_recipient, mask
-from notify.telemetry.logs import event
+from notify.formats.recipients import all_forms, hash_recipient, mask
+from notify.runtime.telemetry.logs import event
+from notify.stores.archive.callbacks import add_opt_out_callback
+from notify.stores.archive.records import RecordFilter, RecordStore
+from notify.stores.directory.suppressions import SuppressionList
 
 log = logging.getLogger(__name__)
 

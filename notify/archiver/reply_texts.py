@@ -13,12 +13,10 @@ from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
 from notify.archiver.mover import move_waiting
 from notify.archiver.replies import answered_sms
 from notify.archiver.sequence_replies import EndSequence, answer_sequence
-from notify.broker import Outgoing
-from notify.broker.topology import REPLIES, encode_for_queue
-from notify.core.callbacks import reply_callback_for
-from notify.core.clock import site_now
+from notify.core.directory.replies import ReplyText, decode_reply_text
+from notify.core.lifecycle.callbacks import reply_callback_for
 from notify.core.message import Envelope
-from notify.core.replies import ReplyText, decode_reply_text
+from notify.core.time.clock import site_now
 from notify.errors import (
     InvalidNotification,
     MessageError,
@@ -26,12 +24,14 @@ from notify.errors import (
     StoreUnavailable,
     Unavailable,
 )
+from notify.runtime.telemetry.jobs import Job
+from notify.runtime.telemetry.logs import recurring
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import Stores
+from notify.stores.broker import Outgoing
+from notify.stores.broker.topology import REPLIES, encode_for_queue
 from notify.stores.erasure_check import require_all_erasures
 from notify.stores.reply_owners import with_tenant
-from notify.telemetry.jobs import Job
-from notify.telemetry.logs import recurring
-from notify.telemetry.metrics import ArchiverMetrics
 
 log = logging.getLogger(__name__)
 

@@ -1,18 +1,18 @@
-"""The archiver's jobs that keep ``ledger.counters``, and that end the hold of an unmarked copy."""
+"""The archiver's jobs that keep the ledger's counters, and end the hold of an unmarked copy."""
 
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TypeAlias
 
-from notify.archive.meta import raise_meta, read_meta
 from notify.archiver.poller import Poller
-from notify.core.archive_meta import COUNTED, COUNTER, LAST_CHANGE, LAST_RECORD
+from notify.core.storage.archive_meta import COUNTED, COUNTER, LAST_CHANGE, LAST_RECORD
 from notify.errors import Unavailable
+from notify.runtime.telemetry.jobs import Job
+from notify.runtime.telemetry.logs import event, recurring
 from notify.stores import Stores
-from notify.stores.loss_check import compare_with_archive
-from notify.telemetry.jobs import Job
-from notify.telemetry.logs import event, recurring
+from notify.stores.archive.meta import raise_meta, read_meta
+from notify.stores.losses.loss_check import compare_with_archive
 
 log = logging.getLogger(__name__)
 

@@ -15,22 +15,22 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from notify.archive.acknowledgements import purge_acknowledgements
-from notify.archive.database import Database
-from notify.archive.fact_purge import purge_facts
-from notify.archive.history import purge_audit_log, purge_batches
-from notify.archive.inbox import InboxStore
-from notify.archive.records import RecordStore
-from notify.archive.records.usage import purge_usage
-from notify.archive.search import DeadLetterFilter
-from notify.archive.send_ats import purge_stopped_send_ats
-from notify.archive.store import DeadLetterStore, Purge
 from notify.config import ArchiveSettings, Settings, load_settings
-from notify.core.inbox import INBOX_CHANNEL
-from notify.core.months import USAGE_MONTHS, Month
+from notify.core.time.months import USAGE_MONTHS, Month
+from notify.core.workflows.inbox import INBOX_CHANNEL
 from notify.errors import ConfigError, NotifyError
-from notify.telemetry.jobs import Job
-from notify.telemetry.logs import event, safe_traceback
+from notify.runtime.telemetry.jobs import Job
+from notify.runtime.telemetry.logs import event, safe_traceback
+from notify.stores.archive.acknowledgements import purge_acknowledgements
+from notify.stores.archive.database import Database
+from notify.stores.archive.fact_purge import purge_facts
+from notify.stores.archive.history import purge_audit_log, purge_batches
+from notify.stores.archive.inbox import InboxStore
+from notify.stores.archive.letters.search import DeadLetterFilter
+from notify.stores.archive.letters.store import DeadLetterStore, Purge
+from notify.stores.archive.records import RecordStore
+from notify.stores.archive.records.usage import purge_usage
+from notify.stores.archive.send_ats import purge_stopped_send_ats
 
 log = logging.getLogger(__name__)
 

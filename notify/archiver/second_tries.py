@@ -1,6 +1,6 @@
 """The archiver's part in second tries: it publishes them, stops them, and notes when none follows.
 
-``core.second_tries`` explains the mechanism. Every step may be repeated.
+``core.lifecycle.second_tries`` explains the mechanism. Every step may be repeated.
 """
 
 import logging
@@ -11,20 +11,25 @@ from dataclasses import replace
 from typing import Final
 
 from notify.archiver.poller import Poll
-from notify.broker import Publisher
-from notify.broker.topology import encode_for_queue
 from notify.core.channels import has_phone_numbers
-from notify.core.clock import site_now
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import NotificationRecord, State
-from notify.core.second_tries import FIRST, awaits_second_try, is_second_try, is_stopped_by
-from notify.core.settlement import awaiting_run
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.second_tries import (
+    FIRST,
+    awaits_second_try,
+    is_second_try,
+    is_stopped_by,
+)
+from notify.core.lifecycle.settlement import awaiting_run
+from notify.core.time.clock import site_now
 from notify.errors import ShardUnavailable
-from notify.ledger import Cancellation
-from notify.ledger.cancellations import ID
+from notify.runtime.telemetry.logs import event
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import Stores
-from notify.telemetry.logs import event
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import encode_for_queue
+from notify.stores.ledger import Cancellation
+from notify.stores.ledger.cancellations import ID
 
 log = logging.getLogger(__name__)
 

@@ -5,13 +5,13 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Final
 
-from notify.archive.records import RecordFilter
 from notify.archiver.mover import move_waiting
-from notify.core.callbacks import reported_sequence, with_step_labels
 from notify.core.labels import SEQUENCE_LABEL, InternalLabels
+from notify.core.lifecycle.callbacks import reported_sequence, with_step_labels
 from notify.core.notification import Notification
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
+from notify.stores.archive.records import RecordFilter
 
 # After a failure, Redis is not asked for so many seconds, or each callback would wait for it.
 _REDIS_PAUSE: Final = 10.0

@@ -1,4 +1,4 @@
-"""Ends the sequences that replies answer. ``core.sequence_replies`` decides which."""
+"""Ends the sequences that replies answer. ``core.workflows.sequence_replies`` decides which."""
 
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -6,27 +6,27 @@ from contextlib import suppress
 from functools import cache
 from typing import Final, TypeAlias
 
-from notify.archive.records import RecordFilter
 from notify.archiver.mover import move_waiting
 from notify.archiver.replies import sending_time
-from notify.core.callbacks import reply_callback_for
 from notify.core.channels import PHONE_CHANNELS
-from notify.core.record import NotificationRecord
-from notify.core.replies import ReplyText
-from notify.core.sequence_replies import (
+from notify.core.directory.replies import ReplyText
+from notify.core.lifecycle.callbacks import reply_callback_for
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.workflows.sequence_replies import (
     AnsweredStep,
     SentMessage,
     answered_step,
     may_end_a_sequence,
 )
-from notify.core.sequences import SequencePlan, sequence_key
+from notify.core.workflows.sequences import SequencePlan, sequence_key
 from notify.errors import LedgerUnavailable, SequenceCancelled, StoreUnavailable
+from notify.formats.recipients import all_forms, hash_recipient
 from notify.providers.receipts.addressees import may_answer
-from notify.recipients import all_forms, hash_recipient
+from notify.runtime.telemetry.logs import event
 from notify.stores import Stores
+from notify.stores.archive.records import RecordFilter
 from notify.stores.erasure_check import require_all_erasures
 from notify.stores.reply_owners import with_tenant
-from notify.telemetry.logs import event
 from notify.templates.directory import is_marked_secret
 
 log = logging.getLogger(__name__)

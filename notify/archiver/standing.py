@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from notify.archive.meta import delete_meta, ensure_identity, raise_meta
 from notify.archiver.health import ArchiveHealth
 from notify.archiver.ownership import (
     AdmissionFacts,
@@ -19,13 +18,14 @@ from notify.archiver.ownership import (
     judge_admission,
     judge_without_redis,
 )
-from notify.core.archive_meta import IDENTITY, WAITED_FOR
+from notify.core.storage.archive_meta import IDENTITY, WAITED_FOR
 from notify.errors import StoreUnavailable, Unavailable
+from notify.runtime.telemetry.jobs import Job, repeating
+from notify.runtime.telemetry.logs import event, recurring
 from notify.stores import Stores
-from notify.stores.archivers import RENEW_EVERY, ArchiverNote, ArchiverRoll
-from notify.stores.sharing import archive_address, archive_location
-from notify.telemetry.jobs import Job, repeating
-from notify.telemetry.logs import event, recurring
+from notify.stores.archive.meta import delete_meta, ensure_identity, raise_meta
+from notify.stores.losses.archivers import RENEW_EVERY, ArchiverNote, ArchiverRoll
+from notify.stores.losses.sharing import archive_address, archive_location
 
 log = logging.getLogger(__name__)
 

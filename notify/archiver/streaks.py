@@ -12,20 +12,20 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Any, Final, NamedTuple
 
-from notify.archive.database import Database
-from notify.archive.records.settled import (
+from notify.archiver.poller import Poll
+from notify.core.channels import has_phone_numbers
+from notify.core.lifecycle.record import State
+from notify.core.storage.archive_meta import LAST_RECORD
+from notify.formats.recipients.routes import Route
+from notify.stores.archive.database import Database
+from notify.stores.archive.records.settled import (
     read_settled,
     with_interim_receipts,
     with_unwanted_receipts,
 )
-from notify.archiver.poller import Poll
-from notify.core.archive_meta import LAST_RECORD
-from notify.core.channels import has_phone_numbers
-from notify.core.record import State
-from notify.limits import Limits, ProviderAccount
-from notify.limits.evidence import RECEIPT_WITHIN, FailureKind, evidence_of_receipt
-from notify.limits.streak_lines import Failure, Results, Success, keys_of
-from notify.recipients.routes import Route
+from notify.stores.limits import Limits, ProviderAccount
+from notify.stores.limits.evidence import RECEIPT_WITHIN, FailureKind, evidence_of_receipt
+from notify.stores.limits.streak_lines import Failure, Results, Success, keys_of
 
 _CHANGES_AT_ONCE: Final = 2000
 _MINUTE: Final = round(RECEIPT_WITHIN * 1e6)

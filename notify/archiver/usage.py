@@ -6,14 +6,14 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final
 
-from notify.archive.meta import read_meta
-from notify.archive.records.usage import count_usage, has_uncounted
-from notify.archive.records.usage_gaps import note_gaps
 from notify.archiver.poller import Poller
-from notify.core.archive_meta import LAST_RECORD
+from notify.core.storage.archive_meta import LAST_RECORD
+from notify.runtime.telemetry.jobs import Job
 from notify.stores import Stores
+from notify.stores.archive.meta import read_meta
+from notify.stores.archive.records.usage import count_usage, has_uncounted
+from notify.stores.archive.records.usage_gaps import note_gaps
 from notify.stores.key_uses import KeyUses
-from notify.telemetry.jobs import Job
 
 # Changes gather for so many seconds, so that steady traffic pays for few commits.
 _INTERVAL: Final = 10.0

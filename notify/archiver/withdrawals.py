@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime
 from typing import Final
 
-from notify.archive.ids import latest_labels
-from notify.archive.inbox import ItemKey
-from notify.archive.records.digest_items import digests_of, digests_of_broadcast
 from notify.core.family import ancestor_ids, message_id, possible_broadcast, run_id
-from notify.core.inbox import INBOX_CHANNEL, NewItem
+from notify.core.workflows.inbox import INBOX_CHANNEL, NewItem
 from notify.stores import Stores
+from notify.stores.archive.ids import latest_labels
+from notify.stores.archive.inbox import ItemKey
+from notify.stores.archive.records.digest_items import digests_of, digests_of_broadcast
 from notify.stores.cancellations import Candidate, covering_each, items_in
 from notify.stores.deleting_items import note_deletion
 from notify.stores.inbox_deletions import ANYBODY

@@ -4,13 +4,13 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from notify.archive.meta import delete_meta, read_meta
 from notify.archiver.ownership import OtherArchive
-from notify.core.archive_meta import WAITED_FOR
+from notify.core.storage.archive_meta import WAITED_FOR
 from notify.errors import StoreUnavailable
 from notify.stores import Stores
-from notify.stores.archivers import ArchiverNote, identity_of
-from notify.stores.sharing import archive_location
+from notify.stores.archive.meta import delete_meta, read_meta
+from notify.stores.losses.archivers import ArchiverNote, identity_of
+from notify.stores.losses.sharing import archive_location
 
 _PAUSE: Final = 0.2
 

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from notify.config.api_keys import ApiKey
-from notify.core.clock import site_now
 from notify.core.labels import count_besides_secrecy, without_template_category
 from notify.core.message import check_id
 from notify.core.notification import MAX_LABELS, Notification
+from notify.core.time.clock import site_now
 from notify.errors import InvalidInput, InvalidNotification, NotifyError, UsageError
 
 RUNNING: Final = "running"

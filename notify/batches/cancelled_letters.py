@@ -6,10 +6,10 @@ from typing import assert_never
 from notify.core.deadletter import DeadLetter
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.ledger.cancellations import AcceptedAs, Cancellation
-from notify.recipients import hash_recipient
+from notify.formats.recipients import hash_recipient
 from notify.stores import Stores
 from notify.stores.cancellations import Candidate, covering_each, emptying
+from notify.stores.ledger.cancellations import AcceptedAs, Cancellation
 
 
 def letter_cancellations(

@@ -8,8 +8,8 @@ from typing import Final
 from notify.batches.batch import CANCELLED, LEASE_SECONDS, PAUSED, PUBLISHED, RUNNING
 from notify.batches.replay import Replays
 from notify.batches.store import BatchStore
-from notify.ledger import Cancellation
 from notify.stores import Stores
+from notify.stores.ledger import Cancellation
 
 # Seconds to wait for the batch's owner, which checks the state twice a second.
 _STOP_TIMEOUT: Final = 10.0

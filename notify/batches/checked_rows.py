@@ -9,8 +9,8 @@ from tempfile import TemporaryFile
 from typing import Final
 
 from notify.batches.batch import Row
-from notify.core.clock import site_now
 from notify.core.notification import Notification
+from notify.core.time.clock import site_now
 
 # About 200,000 SMS. Rendered emails could fill the disk, so the rows after that are built again.
 _MOST_BYTES: Final = 64 << 20

@@ -16,13 +16,11 @@ from notify.batches.recipient_cells import (
 )
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PERSON_ID, recipient_kind
-from notify.core.exact_json import ExactNumber
-from notify.core.recipient_syntax import trim
-from notify.core.untrusted_json import read_json
+from notify.core.fields.recipient_syntax import trim
+from notify.core.text.exact_json import ExactNumber
+from notify.core.text.untrusted_json import read_json
 from notify.errors import InvalidNotification
-from notify.intake import SendRequest, build
-from notify.intake.request import FIELDS, RENDERED, TIMING
-from notify.tables import (
+from notify.formats.tables import (
     NULLS,
     Columns,
     Notation,
@@ -31,6 +29,8 @@ from notify.tables import (
     plain_name,
     spreadsheet_damage,
 )
+from notify.intake import SendRequest, build
+from notify.intake.request import FIELDS, RENDERED, TIMING
 from notify.templates import Templates
 
 # A cell holds one text, so these fields have a column for each name, such as ``label.city``.

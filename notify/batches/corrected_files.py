@@ -17,7 +17,7 @@ from notify.batches.batch import CANCELLED, Batch, RepeatedRows, Row
 from notify.batches.outcomes import rows_not_withheld
 from notify.batches.preview import DuplicateDetector
 from notify.batches.store import BatchStore
-from notify.core.clock import site_now
+from notify.core.time.clock import site_now
 from notify.errors import LedgerUnavailable, UsageError
 from notify.stores import Stores
 from notify.stores.batch_contents import CORRECTION_SECONDS

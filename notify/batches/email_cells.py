@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from notify.core.email_fields import read_email_fields
+from notify.core.fields.email_fields import read_email_fields
 
 
 def email_cells(values: Mapping[str, Any]) -> dict[str, str]:

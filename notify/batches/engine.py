@@ -33,7 +33,7 @@ from notify.errors import (
     Unconfirmed,
     UsageError,
 )
-from notify.loop.backoff import Backoff
+from notify.runtime.loop.backoff import Backoff
 
 TEMPORARY: Final = (QueueFull, Unavailable, Unconfirmed)
 """Errors after which a row is sent again."""

@@ -7,8 +7,8 @@ import logging
 from contextlib import suppress
 
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
+from notify.runtime.telemetry.logs import event
 from notify.stores.template_versions import TemplateVersions
-from notify.telemetry.logs import event
 from notify.templates import Template, Templates
 from notify.templates.packing import unpack
 

@@ -1,18 +1,18 @@
-"""What a replay may do with a dead letter that has outlived a ``core.guard_retention``. Pure."""
+"""What a replay may do with a dead letter that has outlived its ``guard_retention``. Pure."""
 
 from collections.abc import Sequence
 from datetime import datetime
 
-from notify.archive import ArchivedLetter
 from notify.config import Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.family import message_ids
-from notify.core.guard_retention import GUARDS, Guard, due_time, is_later_use
 from notify.core.kinds import Kind
+from notify.core.lifecycle.guard_retention import GUARDS, Guard, due_time, is_later_use
 from notify.core.notification import Notification
-from notify.core.runs import joined_a_digest
-from notify.core.times import read_time
+from notify.core.time.times import read_time
+from notify.core.workflows.runs import joined_a_digest
 from notify.errors import InvalidNotification
+from notify.stores.archive import ArchivedLetter
 
 
 def latest_letter(rows: Sequence[ArchivedLetter], settings: Settings) -> ArchivedLetter:

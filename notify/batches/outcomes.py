@@ -14,16 +14,22 @@ from datetime import timedelta
 from itertools import islice
 from typing import Final, TypeVar
 
-from notify.archive.ids import latest_states
 from notify.batches.batch import CANCELLED as BATCH_CANCELLED
 from notify.batches.batch import FINISHED, PUBLISHED, Batch, Row
 from notify.batches.preview import prepare_row
 from notify.batches.store import SENT as LETTER_SENT
 from notify.batches.store import BatchStore
-from notify.core.clock import site_now
-from notify.core.record import State
-from notify.core.status import PENDING_STATES, SENT_STATES, Ending, StatusEvidence, derive_state
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import (
+    PENDING_STATES,
+    SENT_STATES,
+    Ending,
+    StatusEvidence,
+    derive_state,
+)
+from notify.core.time.clock import site_now
 from notify.stores import Stores
+from notify.stores.archive.ids import latest_states
 
 SENT: Final = "sent"
 WAITING: Final = "waiting"

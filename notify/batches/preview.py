@@ -14,13 +14,13 @@ from typing import Final
 from notify.batches.batch import Row
 from notify.config import AnyProvider, ChannelSettings, Settings
 from notify.core.channels import has_phone_numbers
+from notify.core.fields.segments import number_of_segments
 from notify.core.notification import Notification
-from notify.core.segments import number_of_segments
 from notify.errors import InvalidNotification
+from notify.formats.recipients import normalise_phone
 from notify.intake import prepare
 from notify.providers.http.content import check_template_values
 from notify.providers.routing import candidates
-from notify.recipients import normalise_phone
 
 _DAY: Final = 86400
 _MOST_CHANGED: Final = 20

@@ -11,14 +11,14 @@ from notify.batches.engine import Options, SendRows, run
 from notify.batches.store import BatchStore
 from notify.client import Client
 from notify.config import Settings
-from notify.core.clock import site_now
 from notify.core.labels import IN_BATCH
 from notify.core.notification import Notification
+from notify.core.time.clock import site_now
 from notify.errors import InvalidNotification
 from notify.intake import SendRequest, build
 from notify.intake.request import RENDERED
-from notify.ledger.cancellations import BATCH
 from notify.stores import Stores
+from notify.stores.ledger.cancellations import BATCH
 from notify.templates import Templates
 
 

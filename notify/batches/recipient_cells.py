@@ -9,11 +9,15 @@ from collections.abc import Mapping
 from typing import Final
 
 from notify.core.channels import EMAIL_ADDRESS, PERSON_ID, PHONE_NUMBER, recipient_kind
-from notify.core.recipient_syntax import is_earlier_person_id, person_id_text, without_padding
+from notify.core.fields.recipient_syntax import (
+    is_earlier_person_id,
+    person_id_text,
+    without_padding,
+)
 from notify.errors import InvalidNotification
-from notify.tables import TableRow, cell_text
-from notify.tables.damage import LOST_DIGITS
-from notify.tables.notation import is_suspect
+from notify.formats.tables import TableRow, cell_text
+from notify.formats.tables.damage import LOST_DIGITS
+from notify.formats.tables.notation import is_suspect
 
 # As Auth0, Google, HubSpot and Mailchimp write them.
 EMAIL_HEADINGS: Final = (

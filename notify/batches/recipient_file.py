@@ -16,8 +16,7 @@ from notify.batches.kept_templates import keep_template, use_version
 from notify.batches.old_fingerprints import earlier_fingerprints
 from notify.config import Settings
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, LedgerUnavailable
-from notify.stores.template_versions import TemplateVersions
-from notify.tables import (
+from notify.formats.tables import (
     Layout,
     Notation,
     Table,
@@ -26,6 +25,7 @@ from notify.tables import (
     seekable_copy,
     skip_option,
 )
+from notify.stores.template_versions import TemplateVersions
 from notify.templates import Template, Templates
 
 STDIN: Final = "-"

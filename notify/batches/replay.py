@@ -25,8 +25,6 @@ from itertools import islice
 from secrets import token_hex
 from typing import Any, Final, Self
 
-from notify.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore, RecordStore
-from notify.archive.ids import latest_states
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
 from notify.batches.cancelled_letters import letter_cancellations
 from notify.batches.engine import TEMPORARY, Options, run
@@ -46,21 +44,23 @@ from notify.batches.replay_rules import (
 )
 from notify.batches.replay_window import ReplayWindow
 from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter, TakeResult
-from notify.broker import Outgoing, Publisher
-from notify.broker.topology import encode_for_queue, work_queue
 from notify.config import Settings
-from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
-from notify.core.guard_retention import is_later_use
+from notify.core.lifecycle.guard_retention import is_later_use
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.runs import PERSON
+from notify.core.time.clock import site_now
+from notify.core.workflows.runs import PERSON
 from notify.delivery.forecast import Forecast, forecasts
-from notify.directory.suppressions import SuppressionList
 from notify.errors import UsageError
-from notify.ledger import REPLAY, Cancellation, Ledger, NewGeneration
-from notify.limits import Limits
 from notify.stores import Stores
+from notify.stores.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore, RecordStore
+from notify.stores.archive.ids import latest_states
+from notify.stores.broker import Outgoing, Publisher
+from notify.stores.broker.topology import encode_for_queue, work_queue
+from notify.stores.directory.suppressions import SuppressionList
+from notify.stores.ledger import REPLAY, Cancellation, Ledger, NewGeneration
+from notify.stores.limits import Limits
 
 _PAGE: Final = 500
 _NOTHING_TO_SAY: Final = Forecast()

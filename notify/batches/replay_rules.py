@@ -8,35 +8,41 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any, Final, Self
 
-from notify.archive import ArchivedLetter, DeadLetterFilter
-from notify.archive.dismissing import DISMISSED_NOTE
-from notify.archive.letters import DELIVERED, OPEN, REPLAYED
 from notify.batches.batch import Batch
 from notify.batches.old_letters import age_obstacle, may_repeat_steps
 from notify.batches.store import ReplayLetter
 from notify.config import Settings
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.conditions import for_any_recipient
 from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT
-from notify.core.endpoints import is_probe
-from notify.core.exact_json import readable_json
+from notify.core.directory.endpoints import is_probe
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import as_formerly_urgent
-from notify.core.local_time import Lateness
+from notify.core.lifecycle.receipts import AppliedReceipt
+from notify.core.lifecycle.status import (
+    CLOSED_STATES,
+    Progress,
+    Recorded,
+    StatusEvidence,
+    may_have_arrived,
+)
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.receipts import AppliedReceipt
-from notify.core.status import CLOSED_STATES, Progress, Recorded, StatusEvidence, may_have_arrived
-from notify.core.untrusted_json import read_json
-from notify.directory.suppressions import Suppression
+from notify.core.text.exact_json import readable_json
+from notify.core.text.untrusted_json import read_json
+from notify.core.time.local_time import Lateness
+from notify.core.workflows.conditions import for_any_recipient
 from notify.errors import InvalidNotification, UsageError
+from notify.formats.recipients import hash_recipient, mask, read_recipient
+from notify.formats.recipients.addressees import without_addressees
 from notify.intake import prepare
-from notify.ledger import Cancellation, RecordSummary
 from notify.providers.routing import candidates
-from notify.recipients import hash_recipient, mask, read_recipient
-from notify.recipients.addressees import without_addressees
+from notify.stores.archive import ArchivedLetter, DeadLetterFilter
+from notify.stores.archive.letters.dismissing import DISMISSED_NOTE
+from notify.stores.archive.letters.rows import DELIVERED, OPEN, REPLAYED
+from notify.stores.directory.suppressions import Suppression
+from notify.stores.ledger import Cancellation, RecordSummary
 
 OWN: Final = "own"
 """In place of a priority: each letter keeps the one that it had."""

@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from notify.archive import ArchivedLetter
 from notify.batches.batch import RowResult
 from notify.batches.engine import TEMPORARY
 from notify.batches.replay_rules import LeftOutReason
 from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.core.deadletter import DeadLetter
 from notify.errors import NotifyError
+from notify.stores.archive import ArchivedLetter
 
 
 class ReplayWindow:

@@ -25,17 +25,17 @@ from sqlalchemy import (
     update,
 )
 
-from notify.archive import ArchivedLetter, DeadLetterFilter
-from notify.archive.columns import clean
-from notify.archive.database import Database
-from notify.archive.dismissing import lock_replays
-from notify.archive.letters import DISMISSED, REPLAYED, from_row
-from notify.archive.schema import BATCH_ROWS, BATCHES, DEAD_LETTERS, REPLAY_LETTERS
-from notify.archive.search import Search
 from notify.batches.batch import PAUSED, PUBLISHED, RUNNING, Batch
-from notify.core.clock import site_now
-from notify.core.times import instant, micros
+from notify.core.time.clock import site_now
+from notify.core.time.times import instant, micros
 from notify.errors import NotFound
+from notify.stores.archive import ArchivedLetter, DeadLetterFilter
+from notify.stores.archive.columns import clean
+from notify.stores.archive.database import Database
+from notify.stores.archive.letters.dismissing import lock_replays
+from notify.stores.archive.letters.rows import DISMISSED, REPLAYED, from_row
+from notify.stores.archive.letters.search import Search
+from notify.stores.archive.schema import BATCH_ROWS, BATCHES, DEAD_LETTERS, REPLAY_LETTERS
 
 SENT: Final = "sent"
 FAILED: Final = "failed"

@@ -17,7 +17,7 @@ from notify.config import load_settings
 from notify.config.load import load_log_settings
 from notify.config.platform import sqlite_file
 from notify.errors import ConfigError, StoreUnavailable, UsageError
-from notify.telemetry.audit import log_action
+from notify.runtime.telemetry.audit import log_action
 
 # Options and arguments whose values hold neither personal data nor secrets.
 _PUBLIC: Final = {
@@ -75,9 +75,9 @@ def _note_in_archive(
     directory: Path | None, entry: tuple[str, str, str, str], at: datetime
 ) -> None:
     # ``notify send`` would otherwise load the database's libraries.
-    from notify.archive import migrations
-    from notify.archive.actions import note_action
-    from notify.archive.database import Database
+    from notify.stores.archive import migrations
+    from notify.stores.archive.actions import note_action
+    from notify.stores.archive.database import Database
 
     url = load_settings(directory).archive.url
     if not _may_write(url):

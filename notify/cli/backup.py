@@ -9,8 +9,8 @@ import click
 from notify.cli.context import echo, warn
 from notify.cli.main import errors_as_exit_codes
 from notify.config import load_settings, settings_directory
-from notify.recovery.backup.redis_snapshot import encoded_mark
-from notify.recovery.backup.taking import BackupRequest, check_archive, take_backup
+from notify.maintenance.recovery.backup.redis_snapshot import encoded_mark
+from notify.maintenance.recovery.backup.taking import BackupRequest, check_archive, take_backup
 
 _DIRECTORY = click.Path(path_type=Path, file_okay=False)
 

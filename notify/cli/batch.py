@@ -10,7 +10,6 @@ from typing import Any, BinaryIO
 
 import click
 
-from notify.archive import DeadLetterFilter
 from notify.batches import Batch, Row
 from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
 from notify.batches.recipient_file import STDIN, RecipientFile, open_recipient_file
@@ -32,7 +31,7 @@ from notify.cli.progress import run_watched
 from notify.cli.replay import plan_or_run, resume_replay
 from notify.cli.tables import show_fields, show_rows
 from notify.config import Settings
-from notify.core.times import utc
+from notify.core.time.times import utc
 from notify.errors import LedgerUnavailable, UsageError
 from notify.lookup.spreadsheets import csv_cell
 from notify.operations.batches import (
@@ -45,6 +44,7 @@ from notify.operations.batches import (
 )
 from notify.schedules.audience import firing_of, open_audience, run_audience
 from notify.schedules.failed.replaying import replays_on
+from notify.stores.archive import DeadLetterFilter
 
 _COLUMNS = ("name", "state", "rows", "published", "rejected", "not_published", "created_at")
 

@@ -9,7 +9,9 @@ import click
 from notify.cli.context import FAILED, Context, echo, pass_context
 from notify.cli.provider_trial import send_directly
 from notify.config.callbacks import EventName
-from notify.core.callbacks import (
+from notify.core.directory.replies import ReplyText
+from notify.core.directory.suppression_causes import OPTED_OUT
+from notify.core.lifecycle.callbacks import (
     ACKNOWLEDGED,
     RECEIVED,
     RESULT_EVENTS,
@@ -22,16 +24,14 @@ from notify.core.callbacks import (
     sequence_callback_for,
     with_step_labels,
 )
+from notify.core.lifecycle.receipts import CLICKED
+from notify.core.lifecycle.record import NotificationRecord, Result, State
 from notify.core.notification import Notification, new_id
 from notify.core.outcomes import DeliveryFailure, Reason
-from notify.core.receipts import CLICKED
-from notify.core.record import NotificationRecord, Result, State
-from notify.core.replies import ReplyText
-from notify.core.runs import PERSON
-from notify.core.sequences import AcknowledgedBy, SequenceEnding, SequencePlan
-from notify.core.suppression_causes import OPTED_OUT
+from notify.core.workflows.runs import PERSON
+from notify.core.workflows.sequences import AcknowledgedBy, SequenceEnding, SequencePlan
 from notify.errors import NotFound
-from notify.recipients import hash_recipient
+from notify.formats.recipients import hash_recipient
 
 
 @click.group()

@@ -20,22 +20,11 @@ from notify.cli.context import (
 )
 from notify.cli.sequence import cancel_steps
 from notify.cli.tables import show_rows
-from notify.core.clock import site_now
 from notify.core.labels import PERSON_LABEL
-from notify.core.runs import PERSON
-from notify.core.times import utc
+from notify.core.time.clock import site_now
+from notify.core.time.times import utc
+from notify.core.workflows.runs import PERSON
 from notify.errors import NotFound, Unavailable, UsageError
-from notify.ledger.cancellations import (
-    APPLICATION,
-    BATCH,
-    ID,
-    LABEL,
-    OPEN_ENDED,
-    RECIPIENT,
-    REPLAY,
-    SCHEDULE,
-    Cancellation,
-)
 from notify.lookup.sequence_plans import plans_named
 from notify.lookup.short_ids import look_up_prefixed
 from notify.operations.cancelling import by_selector
@@ -49,6 +38,17 @@ from notify.operations.cancelling.targets import (
 )
 from notify.operations.cancelling.withdraw import withdraw_items
 from notify.schedules.store import Schedules
+from notify.stores.ledger.cancellations import (
+    APPLICATION,
+    BATCH,
+    ID,
+    LABEL,
+    OPEN_ENDED,
+    RECIPIENT,
+    REPLAY,
+    SCHEDULE,
+    Cancellation,
+)
 
 _REACHED: Final = {
     "waiting": "waiting in a queue or for a retry",

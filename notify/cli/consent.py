@@ -2,12 +2,12 @@
 
 import click
 
-from notify.archive.meta import read_meta
 from notify.cli.context import Context, by_option, echo, pass_context
-from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import StoreUnavailable, UsageError
+from notify.maintenance.recovery.steps import restore_redis
 from notify.operations import restore as operations
-from notify.recovery.steps import restore_redis
+from notify.stores.archive.meta import read_meta
+from notify.stores.directory.loss_watch import HOLD_REMEDY
 
 
 @click.group()

@@ -10,8 +10,6 @@ from urllib.parse import urlsplit
 
 import click
 
-from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, DeadLetterStore, Purge
-from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archiver.retention import plans
 from notify.cli.context import (
     Context,
@@ -32,8 +30,8 @@ from notify.cli.progress import progress
 from notify.cli.replay import replay, replays
 from notify.cli.tables import print_table, show_rows
 from notify.config import archive_url
-from notify.core.exact_json import json_writer
-from notify.core.times import utc
+from notify.core.text.exact_json import json_writer
+from notify.core.time.times import utc
 from notify.errors import ConfigError, UsageError
 from notify.lookup.dead_letters import (
     CSV_COLUMNS,
@@ -44,6 +42,8 @@ from notify.lookup.dead_letters import (
     list_facts,
 )
 from notify.lookup.naming import addressee
+from notify.stores.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, DeadLetterStore, Purge
+from notify.stores.archive.copying import check_target, copy_archive, count_rows
 
 # A list counts no further: counting a million takes a while, and tells a person nothing more.
 _MAX_COUNTED: Final = 10_000

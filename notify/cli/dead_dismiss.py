@@ -4,7 +4,6 @@ from typing import Any
 
 import click
 
-from notify.archive import DeadLetterFilter, dismissing
 from notify.cli.context import (
     Context,
     by_option,
@@ -17,6 +16,8 @@ from notify.cli.context import (
 from notify.cli.dead_filter import check_selection, filter_options, find_letters, to_filter
 from notify.cli.tables import print_table
 from notify.errors import NotFound
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.archive.letters import dismissing
 
 
 @click.command()

@@ -6,17 +6,17 @@ from typing import Any, Final
 
 import click
 
-from notify.archive import ArchivedLetter, DeadLetterFilter
-from notify.archive.letters import LETTER_STATES
 from notify.cli.context import Context, options, pairs
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import NotFound, UsageError
+from notify.formats.recipients.pasted import pasted_label, unwrapped
 from notify.lookup.dead_letters import past_instant
 from notify.lookup.letter_recipients import letter_recipient
 from notify.lookup.short_ids import archived_with_prefix
-from notify.recipients.pasted import pasted_label, unwrapped
 from notify.stores import Stores
+from notify.stores.archive import ArchivedLetter, DeadLetterFilter
+from notify.stores.archive.letters.rows import LETTER_STATES
 
 # The key in click's ``meta`` for --since and --until as they were typed.
 TYPED_TIMES: Final = "notify.times"

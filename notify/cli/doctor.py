@@ -8,8 +8,8 @@ from itertools import groupby
 import click
 
 from notify.cli.context import FAILED, PARTLY, Context, echo, json_option, pass_context, show
-from notify.doctor import examine
-from notify.doctor.checks import Finding, Severity, causes_first, possible_causes, worst
+from notify.maintenance.doctor import examine
+from notify.maintenance.doctor.checks import Finding, Severity, causes_first, possible_causes, worst
 from notify.operations.runbooks import runbook_paths
 
 _MARKS = {

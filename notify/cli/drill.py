@@ -8,11 +8,12 @@ from pathlib import Path
 import click
 
 from notify.cli.context import FAILED
-from notify.drills.broadcast_run import run_broadcast_drill
-from notify.drills.disaster.run import run_disaster_drill
-from notify.drills.noisy_sender.run import run_noisy_sender_drill
-from notify.drills.people_run import run_people_drill
-from notify.drills.plan import (
+from notify.local.demo import run_demo
+from notify_drills.broadcast_run import run_broadcast_drill
+from notify_drills.disaster.run import run_disaster_drill
+from notify_drills.noisy_sender.run import run_noisy_sender_drill
+from notify_drills.people_run import run_people_drill
+from notify_drills.plan import (
     DRILLS,
     HEAVY_RATE,
     HOST_LOSS_RATE,
@@ -27,9 +28,8 @@ from notify.drills.plan import (
     FaultKind,
     Loss,
 )
-from notify.drills.report import DrillScreen
-from notify.drills.run import run_drill
-from notify.local.demo import run_demo
+from notify_drills.report import DrillScreen
+from notify_drills.run import run_drill
 
 _SEEDS = 10_000
 _MAX_HOST_LOSS_RATE = 1000

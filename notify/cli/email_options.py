@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from notify.cli.context import options, pairs
-from notify.core.email_fields import COPY_FIELDS, read_mailboxes
+from notify.core.fields.email_fields import COPY_FIELDS, read_mailboxes
 
 email_options = options(
     click.option(

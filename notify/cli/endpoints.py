@@ -20,15 +20,15 @@ from notify.cli.context import (
 from notify.cli.send import send_request
 from notify.cli.send_options import TimeOptions
 from notify.cli.tables import show_fields, show_rows
-from notify.core.endpoints import CHAT_PROFILES, SUCCESS_REDIRECTS
-from notify.core.times import read_time
-from notify.core.untrusted_json import read_json
+from notify.core.directory.endpoints import CHAT_PROFILES, SUCCESS_REDIRECTS
+from notify.core.text.untrusted_json import read_json
+from notify.core.time.times import read_time
 from notify.errors import UsageError
+from notify.formats.recipients import mask
 from notify.intake import SendRequest
 from notify.intake.events import as_event
 from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.endpoints import Endpoint, Endpoints
-from notify.recipients import mask
 
 _COLUMNS: Final = ("id", "url", "events", "profile", "enabled", "disabled_reason")
 _one: Any = options(click.argument("tenant"), click.argument("id"))

@@ -9,12 +9,12 @@ from notify.batches.preview import BatchPreview, estimate
 from notify.cli.table_layout import counted, layout_lines
 from notify.config import Settings
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.exact_json import readable_json
+from notify.core.fields.segments import count
 from notify.core.notification import Notification
-from notify.core.segments import count
-from notify.core.times import duration
-from notify.recipients import mask
-from notify.tables import Layout
+from notify.core.text.exact_json import readable_json
+from notify.core.time.times import duration
+from notify.formats.recipients import mask
+from notify.formats.tables import Layout
 from notify.templates.folder import CONTENT_FIELDS
 
 _SHOWN_CHARACTERS: Final = 1000

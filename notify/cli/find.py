@@ -5,14 +5,13 @@ from typing import Any, Final
 
 import click
 
-from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
 from notify.config import Settings
 from notify.core.kinds import Kind
-from notify.core.record import Result
-from notify.core.runs import PERSON
-from notify.core.times import utc
+from notify.core.lifecycle.record import Result
+from notify.core.time.times import utc
+from notify.core.workflows.runs import PERSON
 from notify.lookup import find as finding
 from notify.lookup.agenda import AgendaItem
 from notify.lookup.directory_matches import DirectoryMatches
@@ -29,6 +28,7 @@ from notify.lookup.story import Advice, Story
 from notify.lookup.timeline import join_lines
 from notify.operations.suppressions.removal import describe_causes
 from notify.schedules.store import Schedules
+from notify.stores.archive.records import STATES
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")
 _WAITS: Final = ("send_at", "held_until")

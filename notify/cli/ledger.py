@@ -3,8 +3,8 @@
 import click
 
 from notify.cli.context import Context, by_option, echo, pass_context
-from notify.ledger.moving import CLUSTER, HOME, MOVING
 from notify.operations.ledger_move import prepare_move, require_stopped
+from notify.stores.ledger.moving import CLUSTER, HOME, MOVING
 
 _TARGETS = {"cluster": CLUSTER, "redis": HOME}
 _WHERE = {

@@ -15,9 +15,9 @@ from click.core import ParameterSource
 
 from notify.cli.caller import Caller, FileOpener
 from notify.cli.context import FAILED, Context, echo, exit_code
-from notify.core.key_masking import without_api_keys
+from notify.core.text.key_masking import without_api_keys
 from notify.errors import NotifyError, Unavailable
-from notify.telemetry.logs import legible, safe_traceback, with_priority
+from notify.runtime.telemetry.logs import legible, safe_traceback, with_priority
 
 _UP_VARIABLES: Final = "var/up/env"
 

@@ -26,7 +26,7 @@ from notify.core.channels import (
     PHONE_NUMBER,
     PREFERENCE_CHANNELS,
 )
-from notify.core.person import ALL_CHANNELS, PERSON_FIELDS, Person
+from notify.core.directory.person import ALL_CHANNELS, PERSON_FIELDS, Person
 from notify.errors import NotFound
 from notify.lookup.person_facts import person_facts
 from notify.operations.people.people import People

@@ -27,9 +27,9 @@ from notify.cli.table_files import (
     show_import,
 )
 from notify.cli.table_options import TableOptions
-from notify.core.properties import property_warnings
-from notify.directory.people import Imported, PersonUpdate
+from notify.core.directory.properties import property_warnings
 from notify.errors import LedgerUnavailable
+from notify.formats.tables import shown_name
 from notify.operations.people.people import People
 from notify.operations.people.people_files import (
     ignore_other_whatsapp,
@@ -37,7 +37,7 @@ from notify.operations.people.people_files import (
     read_people,
     write_people,
 )
-from notify.tables import shown_name
+from notify.stores.directory.people import Imported, PersonUpdate
 
 _OPT_IN: Final = "opt-in"
 

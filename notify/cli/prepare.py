@@ -6,10 +6,10 @@ from notify.cli.context import Context, by_option, echo, pass_context, warn
 from notify.cli.queues import declare_topology
 from notify.config import Settings
 from notify.config.platform import require_shared_archive, waits_for_servers
+from notify.maintenance.upgrade.schedules import drain_warning
+from notify.maintenance.upgrade.steps import convert_stored_data
 from notify.stores import Stores
 from notify.stores.waiting import when_available
-from notify.upgrade.schedules import drain_warning
-from notify.upgrade.steps import convert_stored_data
 
 
 @click.command()

@@ -5,7 +5,6 @@ from typing import Any, Final
 
 import click
 
-from notify.archive import Erasure
 from notify.cli.context import (
     FAILED,
     PARTLY,
@@ -21,11 +20,12 @@ from notify.cli.context import (
 )
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
-from notify.core.times import utc
+from notify.core.time.times import utc
+from notify.formats.recipients import mask
 from notify.operations.privacy.personal_data import UNREACHABLE, PersonalData, PersonReport
 from notify.operations.privacy.schedules import schedule_remark
 from notify.operations.privacy.subject import DataSubject, parse_person
-from notify.recipients import mask
+from notify.stores.archive import Erasure
 
 _COUNT_LABELS: Final = {
     "notifications": "records of notifications to them",

@@ -13,7 +13,7 @@ import click
 
 from notify.cli.context import Context, echo, pass_context
 from notify.config.platform import in_container, waits_for_servers
-from notify.telemetry.open_files import raise_file_limit
+from notify.runtime.telemetry.open_files import raise_file_limit
 
 
 @contextmanager
@@ -65,12 +65,12 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 def archiver(context: Context) -> None:
     """Store records, receipts and dead letters in the archive, and publish callbacks."""
     from notify.archiver.process import run_archiver
-    from notify.core.sequence_replies import AnsweredStep
+    from notify.core.workflows.sequence_replies import AnsweredStep
     from notify.stores import Stores
 
     def restore(stores: Stores, on_page: Callable[[], None]) -> None:
         # Its libraries take memory, which only a restore should cost.
-        from notify.recovery.steps import restore_redis
+        from notify.maintenance.recovery.steps import restore_redis
 
         restore_redis(stores, lambda _: on_page())
 
@@ -102,7 +102,7 @@ def beat(command: click.Context, context: Context) -> None:
 @_service()
 def exporter(command: click.Context, context: Context) -> None:
     """Serve metrics of the queues and Redis to Prometheus, and publish heartbeats."""
-    from notify.exporter.process import run_exporter
+    from notify.maintenance.exporter.process import run_exporter
 
     command.exit(run_exporter(context.settings))
 

@@ -14,8 +14,8 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from notify.batches import Batch, Options
 from notify.cli.context import echo
-from notify.core.times import duration
-from notify.telemetry.logs import legible
+from notify.core.time.times import duration
+from notify.runtime.telemetry.logs import legible
 
 _T = TypeVar("_T")
 _LINE_INTERVAL: Final = 10.0

@@ -7,15 +7,15 @@ from notify.cli.context import echo
 from notify.config import AnyProvider, Settings
 from notify.config.destinations import sandbox_names
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.devices import Device
+from notify.core.fields.devices import Device
+from notify.core.lifecycle.sandbox import went_to_sandbox
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, DeliveryFailure, Outcome
-from notify.core.sandbox import went_to_sandbox
 from notify.errors import InvalidInput
+from notify.formats.recipients import read_recipient
 from notify.providers import build_provider
 from notify.providers.explanations import explain, is_vendors_meaning, meaning
 from notify.providers.remedies import diagnose
-from notify.recipients import read_recipient
 
 TRIAL_BODY: Final = "This is a test of Notify."
 

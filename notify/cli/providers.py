@@ -36,8 +36,8 @@ from notify.config.provider_warnings import warnings_of
 from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
 from notify.errors import ConfigError, InvalidInput, NotFound, Unavailable, UsageError
-from notify.limits import Mode, ProviderAccount
 from notify.lookup.providers import find_provider, pending_changes, provider_health
+from notify.stores.limits import Mode, ProviderAccount
 
 _COLUMNS: Final = (
     *("channel", "provider", "state", "per_second", "limit_per_second", "sends", "errors"),

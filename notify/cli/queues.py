@@ -10,7 +10,6 @@ from typing import Final
 
 import click
 
-from notify.broker.management import Management
 from notify.cli.context import (
     FAILED,
     Context,
@@ -24,12 +23,13 @@ from notify.cli.context import (
 from notify.cli.tables import print_table
 from notify.config import Settings
 from notify.config.platform import waits_for_servers
-from notify.core.times import utc
+from notify.core.time.times import utc
 from notify.errors import Unavailable
 from notify.lookup.queues import QueueOverview, delay_queues, read_queues
+from notify.runtime.telemetry.logs import set_up_logging
 from notify.stores import provision
+from notify.stores.broker.management import Management
 from notify.stores.waiting import when_available
-from notify.telemetry.logs import set_up_logging
 
 _WATCH_EVERY: Final = 2.0
 

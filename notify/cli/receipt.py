@@ -7,11 +7,11 @@ from typing import Final
 
 import click
 
-from notify.broker.topology import RECEIPTS
 from notify.cli.context import Context, echo, pass_context
-from notify.core.receipts import encode_receipt
+from notify.core.lifecycle.receipts import encode_receipt
 from notify.errors import ForgedReceipt, InvalidInput, NotifyError
 from notify.providers.receipts.bounces import read_bounces
+from notify.stores.broker.topology import RECEIPTS
 
 # In bytes. The report and the returned headers come before the returned content.
 _MAX_READ: Final = 1_000_000

@@ -11,15 +11,15 @@ import click
 
 from notify.cli.context import Context, by_option, echo, json_option, pass_context, yes_option
 from notify.cli.progress import progress
-from notify.core.times import utc
+from notify.core.time.times import utc
 from notify.errors import UsageError
 from notify.lookup.dead_letters import past_instant
-from notify.recovery import steps
-from notify.recovery.evidence import LossEvidence, gather
-from notify.recovery.possibly_lost import ending_command
-from notify.recovery.repairs import Repair, RepairAction
+from notify.maintenance.recovery import steps
+from notify.maintenance.recovery.evidence import LossEvidence, gather
+from notify.maintenance.recovery.possibly_lost import ending_command
+from notify.maintenance.recovery.repairs import Repair, RepairAction
+from notify.maintenance.upgrade.steps import convert_stored_data
 from notify.stores import provision
-from notify.upgrade.steps import convert_stored_data
 
 _SUMMARIES: Final = {
     RepairAction.RESTORE_FACT: "Changes to restore from the archive to Redis",

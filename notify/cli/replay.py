@@ -8,7 +8,6 @@ from typing import Any, Final
 
 import click
 
-from notify.archive import DeadLetterFilter
 from notify.batches.batch import CANCELLED
 from notify.batches.old_letters import latest_letter
 from notify.batches.replay import ReplayPlan, ReplayProgress, Replays
@@ -46,9 +45,10 @@ from notify.cli.dead_filter import (
 from notify.cli.progress import run_watched
 from notify.cli.tables import show_fields, show_rows
 from notify.core.notification import PRIORITIES
-from notify.core.times import duration, utc
+from notify.core.time.times import duration, utc
 from notify.errors import NotFound
 from notify.schedules.failed.replaying import replays_on
+from notify.stores.archive import DeadLetterFilter
 
 _MAX_LINES: Final = 50
 

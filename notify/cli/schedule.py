@@ -44,8 +44,7 @@ from notify.cli.tables import show_fields, show_rows
 from notify.config.folders import private_file
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
-from notify.core.times import utc
-from notify.directory.restore.watch import HOLD_REMEDY
+from notify.core.time.times import utc
 from notify.errors import ConfigError, InvalidInput, InvalidSchedule, NotFound, UsageError
 from notify.schedules import files
 from notify.schedules.beat.rewinding import rewind_all
@@ -58,6 +57,7 @@ from notify.schedules.schedule import FILE_OPTIONS, Schedule, validation_problem
 from notify.schedules.storage.entry import Entry
 from notify.schedules.storage.upcoming import entries_in_order
 from notify.schedules.store import Schedules
+from notify.stores.directory.loss_watch import HOLD_REMEDY
 
 # Laying out a table of a million restored schedules would take longer than restoring them.
 _MOST_LISTED: Final = 500

@@ -48,16 +48,16 @@ from notify.cli.send_options import (
 )
 from notify.client import SendingClient
 from notify.config import AnyProvider, ProfileProvider, SmtpProvider
-from notify.core.attachments import Attachment
 from notify.core.channels import CHANNELS
-from notify.core.clock import site_now
-from notify.core.email_fields import EMAIL_FIELDS
+from notify.core.fields.attachments import Attachment
+from notify.core.fields.email_fields import EMAIL_FIELDS
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.times import utc
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
+from notify.core.time.clock import site_now
+from notify.core.time.times import utc
 from notify.errors import (
     BrokerUnavailable,
     InvalidInput,

@@ -25,7 +25,7 @@ from notify.cli.send_options import (
 )
 from notify.cli.tables import show_rows
 from notify.core.notification import PRIORITIES
-from notify.core.sequences import AcknowledgedBy, SequencePlan
+from notify.core.workflows.sequences import AcknowledgedBy, SequencePlan
 from notify.errors import (
     PublishError,
     Unavailable,

@@ -8,15 +8,20 @@ from notify.cli.context import Context, by_option, echo, json_option, limit_opti
 from notify.cli.suppression_files import export, import_
 from notify.cli.suppression_removal import remove
 from notify.cli.tables import show_rows
-from notify.core.changes import Change, suppression_subject
 from notify.core.channels import CHANNELS
-from notify.core.suppression_causes import CAUSE_PREFIX, SuppressionScope, cause_named, read_causes
-from notify.core.times import utc
+from notify.core.directory.changes import Change, suppression_subject
+from notify.core.directory.suppression_causes import (
+    CAUSE_PREFIX,
+    SuppressionScope,
+    cause_named,
+    read_causes,
+)
+from notify.core.time.times import utc
+from notify.formats.recipients import canonical, hash_recipient, mask, read_recipient
 from notify.lookup.directory_matches import cause_facts
 from notify.lookup.naming import masked_in_prose
 from notify.operations import consent
 from notify.operations.consent import listed_recipient
-from notify.recipients import canonical, hash_recipient, mask, read_recipient
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "scope", "source", "by")
 

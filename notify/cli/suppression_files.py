@@ -27,7 +27,7 @@ from notify.cli.table_files import (
 )
 from notify.cli.table_options import TableOptions
 from notify.core.channels import CHANNELS
-from notify.core.suppression_causes import SuppressionScope, has_scopes
+from notify.core.directory.suppression_causes import SuppressionScope, has_scopes
 from notify.operations.suppressions.files import (
     import_columns,
     read_suppressions,

@@ -11,11 +11,11 @@ from notify.cli.context import Context, by_option, json_option, pass_context, sh
 from notify.cli.dead_filter import PastInstant
 from notify.cli.table_layout import counted
 from notify.core.channels import CHANNELS
-from notify.core.recipient_syntax import address_problem
-from notify.core.suppression_causes import IMPORT, OPT_OUTS, CauseKind, SuppressionCause
-from notify.core.tenant import read_tenant_id
-from notify.directory.suppressions import Suppression
+from notify.core.directory.suppression_causes import IMPORT, OPT_OUTS, CauseKind, SuppressionCause
+from notify.core.directory.tenant import read_tenant_id
+from notify.core.fields.recipient_syntax import address_problem
 from notify.errors import NotFound, UsageError
+from notify.formats.recipients import all_forms
 from notify.lookup.directory_matches import cause_facts
 from notify.lookup.naming import masked_in_prose
 from notify.operations.consent import listed_recipient
@@ -26,7 +26,7 @@ from notify.operations.suppressions.removal import (
     remove_matching,
     remove_recipient,
 )
-from notify.recipients import all_forms
+from notify.stores.directory.suppressions import Suppression
 
 _SPARED: Final = {
     CauseKind.STOP: "a STOP",

@@ -18,7 +18,7 @@ from notify.cli.context import Context, echo, option_group, show
 from notify.cli.table_layout import layout_lines
 from notify.cli.table_options import TableOptions, table_options
 from notify.errors import InvalidInput
-from notify.tables import Columns, Table, seekable_copy
+from notify.formats.tables import Columns, Table, seekable_copy
 
 _T = TypeVar("_T")
 STREAM: Final = "-"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from notify.tables import plain_name, shown_name
+from notify.formats.tables import plain_name, shown_name
 
 
 def layout_lines(layout: Mapping[str, Any]) -> Iterator[str]:

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 import click
 
 from notify.cli.context import options
-from notify.tables.headings import APOSTROPHES
-from notify.tables.notation import DATE_ORDERS, DECIMAL_MARKS
+from notify.formats.tables.headings import APOSTROPHES
+from notify.formats.tables.notation import DATE_ORDERS, DECIMAL_MARKS
 
 
 class _HeadingText(click.types.StringParamType):

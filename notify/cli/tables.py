@@ -6,8 +6,8 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify.cli.context import echo, print_json
-from notify.core.times import utc
-from notify.telemetry.logs import legible
+from notify.core.time.times import utc
+from notify.runtime.telemetry.logs import legible
 
 _UNLIMITED: Final = 100_000
 

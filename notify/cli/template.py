@@ -10,8 +10,8 @@ from notify.cli.context import Context, echo, json_option, pairs, pass_context, 
 from notify.cli.send_options import language_option
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
-from notify.core.tenant import TENANT_ID, Tenant
-from notify.core.untrusted_json import read_json
+from notify.core.directory.tenant import TENANT_ID, Tenant
+from notify.core.text.untrusted_json import read_json
 from notify.errors import UsageError
 from notify.operations.tenants.texts import TenantTexts
 from notify.templates import Template, Variable

@@ -21,8 +21,8 @@ from notify.cli.context import (
 from notify.cli.tables import show_fields, show_rows
 from notify.cli.tenant_account import account
 from notify.cli.tenant_text import text
-from notify.core.person import ALL_CHANNELS
-from notify.core.tenant import TENANT_FIELDS, Tenant
+from notify.core.directory.person import ALL_CHANNELS
+from notify.core.directory.tenant import TENANT_FIELDS, Tenant
 from notify.errors import NotFound
 from notify.operations.tenants.tenants import Tenants
 

@@ -21,7 +21,7 @@ from notify.cli.context import (
 )
 from notify.cli.tables import show_fields
 from notify.config.accounts import MAX_SECRET
-from notify.core.times import utc
+from notify.core.time.times import utc
 from notify.errors import InvalidInput, UsageError
 from notify.operations.tenants.accounts import Account, Accounts
 

@@ -29,7 +29,7 @@ from notify.cli.table_files import (
 )
 from notify.cli.table_options import TableOptions
 from notify.cli.tables import show_rows
-from notify.core.broadcasts import read_topic
+from notify.core.workflows.broadcasts import read_topic
 from notify.operations.people.topic_files import (
     read_subscriptions,
     subscription_columns,

@@ -11,10 +11,10 @@ from notify.config.email_placeholders import ADDRESS_VALUES
 from notify.config.profile_keys import KeyProblem
 from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.settings import Settings
-from notify.core.accounts import ACCOUNT_CHANNELS, AccountValues, StoredAccount
 from notify.core.channels import has_phone_numbers
-from notify.core.number_forms import all_forms
-from notify.core.recipient_syntax import address_problem
+from notify.core.directory.accounts import ACCOUNT_CHANNELS, AccountValues, StoredAccount
+from notify.core.directory.number_forms import all_forms
+from notify.core.fields.recipient_syntax import address_problem
 from notify.errors import InvalidNotification
 
 MAX_VALUE: Final = 256

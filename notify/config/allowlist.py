@@ -10,10 +10,10 @@ from pydantic import AfterValidator, Field
 
 from notify.config.types import Strict
 from notify.core.channels import DEVICE, EMAIL_ADDRESS, URL, recipient_kind
-from notify.core.person import person_key
-from notify.core.recipient_syntax import person_id_problem
+from notify.core.directory.person import person_key
+from notify.core.fields.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification
-from notify.recipients import canonical, channel_of, read_recipient
+from notify.formats.recipients import canonical, channel_of, read_recipient
 
 _PERSON: Final = "person:"
 _VARIABLE: Final = "NOTIFY_ALLOWLIST_RECIPIENTS"

@@ -7,8 +7,8 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr
 
 from notify.config.providers import CallbackProvider
 from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
-from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX, RESULT_EVENTS, SEQUENCE_EVENTS
 from notify.core.channels import CHANNELS, ChannelName
+from notify.core.lifecycle.callbacks import CALLBACK_PROVIDER_PREFIX, RESULT_EVENTS, SEQUENCE_EVENTS
 from notify.core.placeholders import callback_host
 
 CALLBACKS_FILE: Final = "callbacks.toml"

@@ -15,7 +15,7 @@ _PREFIX: Final = re.compile(r"\+[1-9][0-9]{0,9}")
 
 def _country_or_prefix(text: str) -> str:
     # Imported late, so that reading a configuration does not load ``idna``.
-    from notify.recipients import is_region
+    from notify.formats.recipients import is_region
 
     if not (_PREFIX.fullmatch(text) or is_region(text)):
         raise ValueError('must be a country of ISO 3166, such as "NG", or a prefix, such as "+234"')

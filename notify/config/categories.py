@@ -9,8 +9,8 @@ from pydantic import BeforeValidator, Field, StrictBool, StringConstraints, mode
 
 from notify.config.types import LanguageKey, Strict
 from notify.core.channels import PREFERENCE_CHANNELS, PreferenceChannel
-from notify.core.person import Person
-from notify.core.tenant import Tenant
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
 from notify.errors import InvalidNotification
 
 CATEGORIES_FILE: Final = "categories.toml"

@@ -9,7 +9,7 @@ from pydantic import AfterValidator, Field, model_validator
 from notify.config.types import Duration, Strict
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.record import NotificationRecord
+from notify.core.lifecycle.record import NotificationRecord
 from notify.errors import FieldProblem
 
 KINDS_WITH_CONTENT: Final = frozenset({Kind.PLAIN, Kind.MESSAGE, Kind.DELIVERY})

@@ -20,7 +20,7 @@ from typing import Final
 
 from cronsim import CronSim, CronSimError
 
-from notify.core.times import both_offsets
+from notify.core.time.times import both_offsets
 
 WEEKDAYS: Final = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
 NAIVE: Final = datetime(2024, 1, 1)  # noqa: DTZ001

@@ -4,8 +4,8 @@ import mimetypes
 from collections.abc import Set
 from typing import Final
 
-from notify.core.email_features import FEATURES
-from notify.core.media_types import media_type
+from notify.core.fields.email_features import FEATURES
+from notify.core.fields.media_types import media_type
 from notify.core.notification import Notification
 
 # These forms of a field have all its mailboxes; "address" and "name" are those of the first.

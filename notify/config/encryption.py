@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from pydantic import model_validator
 
 from notify.config.types import RandomSecret, Strict
-from notify.core.accounts import AccountValues
-from notify.core.endpoints import Credentials
-from notify.core.stored_values import from_known_fields
+from notify.core.directory.accounts import AccountValues
+from notify.core.directory.endpoints import Credentials
+from notify.core.storage.stored_values import from_known_fields
 from notify.errors import ConfigError, FieldProblem
 
 if TYPE_CHECKING:

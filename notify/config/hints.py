@@ -19,7 +19,7 @@ from pydantic_core import ErrorDetails
 from notify.config.profiles import MailProfile, Profile, shipped, shipped_names
 from notify.config.providers import ProfileProvider, PythonProvider, SmtpProvider
 from notify.config.types import Strict, describe_error
-from notify.core.recipient_syntax import address_problem
+from notify.core.fields.recipient_syntax import address_problem
 
 Profiles = Mapping[str, Profile | MailProfile | None]
 

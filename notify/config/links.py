@@ -19,10 +19,10 @@ from pydantic import AfterValidator, Field, SecretStr, model_validator
 
 from notify.config.preference_page import PageTexts
 from notify.config.types import BaseUrl, LanguageKey, RandomSecret, Strict
-from notify.core.person import person_key
-from notify.core.recipient_syntax import unsubscribe_problem
-from notify.core.sequences import PlannedStep, SequencePlan, sequence_key
-from notify.core.tenant import TENANT_ID, check_color, check_logo_url
+from notify.core.directory.person import person_key
+from notify.core.directory.tenant import TENANT_ID, check_color, check_logo_url
+from notify.core.fields.recipient_syntax import unsubscribe_problem
+from notify.core.workflows.sequences import PlannedStep, SequencePlan, sequence_key
 from notify.errors import FieldProblem
 
 LINKS_PATH: Final = "/p"

@@ -64,10 +64,10 @@ from notify.config.withdrawn import (
     withdrawn_variables,
 )
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PHONE_CHANNELS, has_phone_numbers
-from notify.core.endpoints import ENDPOINTS_PROVIDER
-from notify.core.guard_retention import DEFAULT_RETENTION
+from notify.core.directory.endpoints import ENDPOINTS_PROVIDER
+from notify.core.directory.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
+from notify.core.lifecycle.guard_retention import DEFAULT_RETENTION
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
-from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.errors import ConfigError, FieldProblem
 
 ENVIRONMENT_KEYS = {name: each.path for name, each in key_variables().items()}

@@ -7,7 +7,7 @@ from pydantic import Field
 
 from notify.config.channels import ChannelSettings
 from notify.config.providers import BuiltInProvider, ProviderField
-from notify.core.runs import ROUTER
+from notify.core.workflows.runs import ROUTER
 
 
 class PersonSettings(ChannelSettings):

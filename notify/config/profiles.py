@@ -21,8 +21,8 @@ from notify.config.proxy_hosts import is_listed
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
 from notify.core.channels import PHONE_CHANNELS, ChannelName
+from notify.core.lifecycle.receipts import ReceiptState
 from notify.core.outcomes import PROVIDER_FAULTS, FaultScope, Reason, usual_fault
-from notify.core.receipts import ReceiptState
 
 PLACEHOLDER = re.compile(r"\{([a-z_]+(?:\.[a-z][a-z0-9_]*)?)\}")
 # Placeholders for parts of the notification, and for the time.

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal, Self, get_args
 from pydantic import Field, field_validator, model_validator
 
 from notify.config.types import Strict, Whole
-from notify.core.provider_templates import LANGUAGE, TEMPLATE_NAME, VARIABLE_NAME
+from notify.core.fields.provider_templates import LANGUAGE, TEMPLATE_NAME, VARIABLE_NAME
 
 _ButtonType = Literal["url", "copy_code", "quick_reply"]
 PART_PLACEHOLDERS = frozenset(

@@ -17,7 +17,7 @@ from notify.config.settings import Settings
 from notify.config.types import is_loopback
 from notify.config.vendor_accounts import account_warnings
 from notify.core.channels import CHANNELS, PHONE_CHANNELS
-from notify.core.sandbox import SANDBOX_SERVICES
+from notify.core.lifecycle.sandbox import SANDBOX_SERVICES
 
 TLS_PORTS: Final = (465, 2465)
 """The ports on which a mail server expects TLS before its greeting."""

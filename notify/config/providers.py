@@ -67,11 +67,11 @@ from notify.config.types import (
     read_signing_secret,
 )
 from notify.core.channels import has_phone_numbers
-from notify.core.email_features import FEATURES
-from notify.core.endpoints import ENDPOINTS_PROVIDER, SIGNED, new_secret
+from notify.core.directory.endpoints import ENDPOINTS_PROVIDER, SIGNED, new_secret
+from notify.core.fields.email_features import FEATURES
+from notify.core.lifecycle.sandbox import SANDBOX_SERVICES
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.core.placeholders import ENDPOINT_HOST
-from notify.core.sandbox import SANDBOX_SERVICES
 
 _LOCAL_CONTACT = re.compile(
     r"(?i)(?:@|://)(?:[^./:?]*|127[0-9.]+|[^/:?]*\.(?:localhost|local|internal))(?:[/:?]|$)"

@@ -5,10 +5,10 @@ from itertools import product, starmap
 from typing import Final, NamedTuple, Self, TypeVar
 
 from notify.config.providers import AnyProvider
-from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.runs import PERSON
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.core.workflows.runs import PERSON
 
 WITHOUT_PURPOSES: Final = frozenset({"push", INBOX_CHANNEL, PERSON})
 """The channels that ignore the lists, because they have no choice of a provider."""

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 from pydantic import AfterValidator
 
 from notify.config.types import Strict
-from notify.core.email_fields import Mailbox
+from notify.core.fields.email_fields import Mailbox
 
 ANY_SENDER: Final = "*"
 
@@ -31,7 +31,7 @@ SenderPatterns = tuple[Annotated[str, AfterValidator(_check_pattern)], ...]
 def allows_sender(patterns: Iterable[str], sender: str) -> bool:
     """Whether a pattern matches a valid sender. A pattern with a display name allows no other."""
     # Imported late, so that reading a configuration does not load ``idna``.
-    from notify.recipients import canonical
+    from notify.formats.recipients import canonical
 
     address, name = Mailbox.parse(sender)
     address = canonical("email", address)

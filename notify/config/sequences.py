@@ -22,10 +22,10 @@ from pydantic import (
 
 from notify.config.toml_files import decode_text, parse_toml
 from notify.config.types import Strict, describe_error, parse_duration, root_causes
-from notify.core.broadcasts import read_topic
 from notify.core.channels import CHANNELS
-from notify.core.keywords import keyword_form
-from notify.core.sequences import MAX_SPAN, MAX_STEPS
+from notify.core.directory.keywords import keyword_form
+from notify.core.workflows.broadcasts import read_topic
+from notify.core.workflows.sequences import MAX_SPAN, MAX_STEPS
 from notify.errors import ConfigError, InvalidNotification
 
 SEQUENCES_FOLDER: Final = "sequences"

@@ -45,11 +45,11 @@ from notify.config.types import (
 )
 from notify.config.web import ApiSettings, ConsoleSettings, SmtpSettings
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName, has_phone_numbers
-from notify.core.guard_retention import DEFAULT_RETENTION, Retentions
-from notify.core.keywords import keyword_form
+from notify.core.directory.keywords import keyword_form
+from notify.core.lifecycle.guard_retention import DEFAULT_RETENTION, Retentions
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
-from notify.core.runs import PERSON
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError, FieldProblem
 
 WORKERS: Final = {"urgent": ("urgent",), "normal": ("normal", "bulk")}

@@ -21,7 +21,7 @@ from pydantic import (
 from pydantic_core import ErrorDetails
 
 from notify.config.file_values import from_file
-from notify.core.recipient_syntax import address_problem
+from notify.core.fields.recipient_syntax import address_problem
 
 
 class Strict(BaseModel):

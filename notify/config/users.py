@@ -14,7 +14,7 @@ from notify.config.entries import CONSOLE_USERS
 from notify.config.toml_files import read_toml
 from notify.config.types import Strict, describe_error
 from notify.config.web import Role
-from notify.core.normal_forms import normalized
+from notify.core.text.normal_forms import normalized
 from notify.errors import ConfigError
 
 USERS_FILE: Final = CONSOLE_USERS.file

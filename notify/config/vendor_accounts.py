@@ -9,7 +9,7 @@ from notify.config.profiles import RECEIPT_URL
 from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider, reports_clicks
 from notify.config.settings import Settings
 from notify.core.channels import has_phone_numbers
-from notify.core.receipts import DeliveryReceipt
+from notify.core.lifecycle.receipts import DeliveryReceipt
 
 _KEY_IDS: Final = ("key", "key_id")
 

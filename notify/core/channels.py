@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
-from notify.core.devices import clean_device, device_problem
-from notify.core.email_fields import EMAIL_FIELDS
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.recipient_syntax import (
+from notify.core.fields.devices import clean_device, device_problem
+from notify.core.fields.email_fields import EMAIL_FIELDS
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
+from notify.core.fields.recipient_syntax import (
     address_problem,
     person_id_problem,
     phone_digits,
@@ -26,7 +26,7 @@ from notify.core.recipient_syntax import (
     url_problem,
     without_padding,
 )
-from notify.core.runs import PASSED_FIELDS
+from notify.core.workflows.runs import PASSED_FIELDS
 
 CHANNEL_NAME: Final = re.compile(r"[a-z]+")
 """RabbitMQ's policies and permissions cover the work queues of every such name."""

@@ -18,16 +18,16 @@ from typing import Any, Final, NoReturn, Self
 
 from notify.core import message
 from notify.core.channels import CHANNELS
-from notify.core.conditions import without_conditions
-from notify.core.exact_json import ascii_json
-from notify.core.heartbeats import is_heartbeat
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.heartbeats import is_heartbeat
 from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
 from notify.core.notification import ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
-from notify.core.times import micros, read_time
-from notify.core.untrusted_json import TooDeep, read_json
+from notify.core.text.exact_json import ascii_json
+from notify.core.text.untrusted_json import TooDeep, read_json
+from notify.core.time.times import micros, read_time
+from notify.core.workflows.conditions import without_conditions
 from notify.errors import InvalidNotification, MessageError
 
 _UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]+")

@@ -12,11 +12,11 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, assert_never
 
-from notify.core.history import Cause, HistoryEvent, read_event
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
-from notify.core.runs import EVENT, HistoryKind
+from notify.core.workflows.history import Cause, HistoryEvent, read_event
+from notify.core.workflows.runs import EVENT, HistoryKind
 
 EMPTIED_TEXT: Final = "each item of the digest was cancelled, or the person has left its topic"
 ALL_READ_TEXT: Final = "the person has read each remaining item of the digest in the inbox"

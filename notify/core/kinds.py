@@ -16,7 +16,7 @@ from notify.core.labels import (
     RUN_LABEL,
 )
 from notify.core.placeholders import is_tenants_address
-from notify.core.runs import PERSON
+from notify.core.workflows.runs import PERSON
 
 CALLBACK_PREFIX: Final = "status:"
 """The prefix of a callback's id. No publisher may use such an id."""

@@ -11,21 +11,21 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from notify.config import AnyProvider, ProfileProvider
-from notify.core.accounts import FAILURES_IN_A_ROW, MOST_OPEN, StoredAccount
-from notify.core.callbacks import account_failing_callback
+from notify.core.directory.accounts import FAILURES_IN_A_ROW, MOST_OPEN, StoredAccount
+from notify.core.lifecycle.callbacks import account_failing_callback
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, FaultScope, PermanentFailure, Reason
-from notify.core.times import instant
+from notify.core.time.times import instant
 from notify.delivery.health import ProviderHealth, breaker_result
 from notify.delivery.own_accounts import OwnAccounts, choose_accounts
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
-from notify.limits import ProviderAccount
-from notify.limits.evidence import FailureKind, evidence_of
-from notify.redis_client.connection import Command
+from notify.runtime.telemetry.logs import event
 from notify.stores import Stores
-from notify.telemetry.logs import event
+from notify.stores.limits import ProviderAccount
+from notify.stores.limits.evidence import FailureKind, evidence_of
+from notify.stores.redis.connection import Command
 
 if TYPE_CHECKING:
     from notify.providers.accounts import OpenAccount

@@ -5,12 +5,12 @@ from typing import assert_never
 from notify.config import ChannelSettings
 from notify.config.allowlist import Allowlist
 from notify.config.providers import CallbackProvider
-from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
-from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.callbacks import CALLBACK_PROVIDER_PREFIX
 from notify.core.notification import Notification
 from notify.core.placeholders import callback_host
+from notify.core.workflows.inbox import INBOX_CHANNEL
 
 
 def may_reach(notification: Notification, allowlist: Allowlist, settings: ChannelSettings) -> bool:

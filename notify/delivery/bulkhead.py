@@ -22,8 +22,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
-from notify.limits.limits import server_of
-from notify.loop import Condition
+from notify.runtime.loop import Condition
+from notify.stores.limits.limits import server_of
 
 # A response within so many seconds is quick. No delivery waits longer than that for a slot.
 QUICK: Final = 1.0

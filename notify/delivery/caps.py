@@ -8,10 +8,10 @@ from notify.config.caps import DestinationCap
 from notify.core.channels import channel_title
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
-from notify.core.times import duration_text
+from notify.core.time.times import duration_text
 from notify.errors import LedgerUnavailable
-from notify.limits import CapWindow, Limits
-from notify.recipients import canonical, country_of, load_numbering_plans
+from notify.formats.recipients import canonical, country_of, load_numbering_plans
+from notify.stores.limits import CapWindow, Limits
 
 
 class Capped(PermanentFailure):

@@ -9,12 +9,11 @@ import threading
 from collections import deque
 from typing import Final, NamedTuple
 
-from notify.broker import Publisher
-from notify.broker.topology import CONTENT
 from notify.config.content import ContentSettings
 from notify.core.channels import PERSON_ID, recipient_kind
-from notify.core.clock import site_now
-from notify.core.kept_content import (
+from notify.core.directory.person import person_key
+from notify.core.labels import InternalLabels
+from notify.core.lifecycle.kept_content import (
     KEY_PATTERN,
     MAX_CONTENT_BYTES,
     KeptContent,
@@ -23,18 +22,19 @@ from notify.core.kept_content import (
     encode_kept,
     pack,
 )
-from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.person import person_key
-from notify.core.times import micros
+from notify.core.time.clock import site_now
+from notify.core.time.times import micros
 from notify.errors import NotifyError, QueueFull, Unconfirmed
-from notify.mail.content import content_of
-from notify.recipients import hash_recipient
-from notify.recipients.addressees import addressee_keys
-from notify.recipients.copies import copy_records
-from notify.telemetry.logs import recurring, safe_traceback
-from notify.telemetry.metrics import WorkerMetrics
+from notify.formats.mail.content import content_of
+from notify.formats.recipients import hash_recipient
+from notify.formats.recipients.addressees import addressee_keys
+from notify.formats.recipients.copies import copy_records
+from notify.runtime.telemetry.logs import recurring, safe_traceback
+from notify.runtime.telemetry.metrics import WorkerMetrics
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import CONTENT
 
 log = logging.getLogger(__name__)
 

@@ -6,14 +6,14 @@ from typing import Final
 
 from notify.config.allowlist import Allowlist
 from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT, LeftOut, separate_id
-from notify.core.email_fields import COPY_FIELDS, Mailbox
+from notify.core.fields.email_fields import COPY_FIELDS, Mailbox
 from notify.core.labels import IN_BATCH, LabelRule, labels_with, without_labels
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, DeliveryFailure, Outcome, PermanentFailure, Reason
-from notify.directory.suppressions import RecipientStatus, SuppressionList
-from notify.ledger import BATCH
-from notify.recipients.copies import copies_of
-from notify.recipients.identity import hash_recipient
+from notify.formats.recipients.copies import copies_of
+from notify.formats.recipients.identity import hash_recipient
+from notify.stores.directory.suppressions import RecipientStatus, SuppressionList
+from notify.stores.ledger import BATCH
 
 # A separate copy stays in its batch, so that cancelling the batch stops it.
 _DROPPED_LABELS: Final = {*labels_with(LabelRule.NOT_RESENT)} - {BATCH, IN_BATCH}

@@ -9,8 +9,8 @@ from tenacity import RetryCallState, Retrying, retry_if_exception_type, wait_exp
 
 from notify.delivery.results import Requeue
 from notify.errors import PublishError, Unavailable
-from notify.loop import caller_id, in_thread
-from notify.telemetry.logs import recurring
+from notify.runtime.loop import caller_id, in_thread
+from notify.runtime.telemetry.logs import recurring
 
 log = logging.getLogger("notify.deliver")
 

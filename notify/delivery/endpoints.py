@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from notify.config import ChannelSettings
 from notify.config.providers import EndpointProvider
-from notify.core.callbacks import endpoint_disabled_callback
-from notify.core.endpoints import Credentials, endpoint_of, is_probe
+from notify.core.directory.endpoints import Credentials, endpoint_of, is_probe
+from notify.core.lifecycle.callbacks import endpoint_disabled_callback
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
@@ -27,11 +27,11 @@ from notify.delivery.reads import ClaimReads
 from notify.delivery.reservation import Reservation
 from notify.delivery.results import Handled
 from notify.delivery.step_publisher import next_attempt
-from notify.directory.endpoints import EndpointTarget
-from notify.directory.suppressions import Suppression
 from notify.errors import ConfigError, LedgerUnavailable, Unavailable
-from notify.ledger import Claimed, HistoryEntry, NextStep
-from notify.limits.limits import server_of
+from notify.stores.directory.endpoints import EndpointTarget
+from notify.stores.directory.suppressions import Suppression
+from notify.stores.ledger import Claimed, HistoryEntry, NextStep
+from notify.stores.limits.limits import server_of
 
 if TYPE_CHECKING:
     from notify.providers.webhooks.endpoints import EndpointSender

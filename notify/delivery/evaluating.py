@@ -5,17 +5,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from notify.broker import Outgoing
-from notify.broker.topology import encode_for_queue
 from notify.config import ChannelSettings
+from notify.core.lifecycle.record import State
 from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Routed, Skipped, Waiting, delay_within
-from notify.core.record import State
 from notify.delivery.claiming import HOLD_DELAY, BasePipeline, Postponed
 from notify.delivery.results import Handled, Requeue
 from notify.errors import ShardUnavailable
-from notify.ledger import Claimed, HistoryEntry, NextStep
-from notify.ledger.claims import Claim, Duplicate, Stale, Unpublished
+from notify.stores.broker import Outgoing
+from notify.stores.broker.topology import encode_for_queue
+from notify.stores.ledger import Claimed, HistoryEntry, NextStep
+from notify.stores.ledger.claims import Claim, Duplicate, Stale, Unpublished
 from notify.workflows.children import Continuing, Copy, publish_all
 
 

@@ -11,18 +11,16 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
-from notify.broker.grouping import GroupPublisher
-from notify.broker.topology import DEAD
 from notify.config import ChannelSettings
 from notify.core import deadletter
-from notify.core.broadcasts import FanOutProgress
-from notify.core.endpoints import MISSED_WINDOW, StoredEndpoint, check_event, delivery_of
+from notify.core.directory.endpoints import MISSED_WINDOW, StoredEndpoint, check_event, delivery_of
 from notify.core.family import delivery_id
 from notify.core.labels import InternalLabels
 from notify.core.message import Envelope, Message
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
-from notify.core.runs import ROUTER
+from notify.core.workflows.broadcasts import FanOutProgress
+from notify.core.workflows.runs import ROUTER
 from notify.delivery.claiming import ID_TAKEN
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.own_accounts import OwnAccounts
@@ -31,9 +29,11 @@ from notify.delivery.reads import ClaimReads
 from notify.delivery.reservation import Reservation
 from notify.delivery.results import Handled
 from notify.delivery.verdict import PROCEED
-from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification
-from notify.ledger import Claimed
+from notify.stores.broker.grouping import GroupPublisher
+from notify.stores.broker.topology import DEAD
+from notify.stores.directory.suppressions import Suppression
+from notify.stores.ledger import Claimed
 from notify.workflows.children import Copy, member_message, summary_event
 
 _NO_ENDPOINT: Final = Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its type")

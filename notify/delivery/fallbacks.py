@@ -1,12 +1,12 @@
 """Finds out whether a run's fallback is still needed when its turn comes."""
 
-from notify.core.conditions import Conditions
 from notify.core.family import message_channel
 from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Skipped
+from notify.core.workflows.conditions import Conditions
 from notify.errors import LedgerUnavailable
-from notify.ledger.runs import Runs
+from notify.stores.ledger.runs import Runs
 
 
 def needless_fallback(envelope: Envelope, runs: Runs) -> Skipped | None:

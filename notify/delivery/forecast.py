@@ -8,18 +8,18 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from notify.core.channels import PERSON_ID, recipient_kind
-from notify.core.clock import site_now
-from notify.core.conditions import Conditions
 from notify.core.kinds import Kind
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
+from notify.core.time.clock import site_now
+from notify.core.workflows.conditions import Conditions
 from notify.delivery.allowlist import may_reach
 from notify.delivery.preferences import QuietWait
 from notify.delivery.reads import message_reads
 from notify.delivery.verdict import ClaimFacts, NewSender, judge
 from notify.errors import ConfigError, InvalidNotification
-from notify.recipients import hash_recipient
+from notify.formats.recipients import hash_recipient
 from notify.stores import Stores
 from notify.workflows.router import Router
 

@@ -16,22 +16,22 @@ from typing import Final
 from notify.config import AnyProvider, BreakerSettings
 from notify.core.message import Envelope
 from notify.core.outcomes import Accepted, DeliveryFailure, FaultScope, Outcome, Reason
-from notify.core.times import micros
+from notify.core.time.times import micros
 from notify.delivery.probes import Probes
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
-from notify.limits import Limits, ProviderAccount, ProviderState, Sample
-from notify.limits.availability import Availability, ProviderStatus, describe, status_of
-from notify.limits.evidence import FailureKind, evidence_of
-from notify.limits.limits import Report
-from notify.limits.provider_health import ProviderCondition, conditions_of, streaks_of
-from notify.limits.streak_lines import Failure, Success
-from notify.limits.streaks import Streak
-from notify.limits.values import SendResult
-from notify.loop import Lock
-from notify.recipients import hash_recipient
-from notify.recipients.routes import Route
-from notify.telemetry.logs import event
+from notify.formats.recipients import hash_recipient
+from notify.formats.recipients.routes import Route
+from notify.runtime.loop import Lock
+from notify.runtime.telemetry.logs import event
+from notify.stores.limits import Limits, ProviderAccount, ProviderState, Sample
+from notify.stores.limits.availability import Availability, ProviderStatus, describe, status_of
+from notify.stores.limits.evidence import FailureKind, evidence_of
+from notify.stores.limits.limits import Report
+from notify.stores.limits.provider_health import ProviderCondition, conditions_of, streaks_of
+from notify.stores.limits.streak_lines import Failure, Success
+from notify.stores.limits.streaks import Streak
+from notify.stores.limits.values import SendResult
 
 log = logging.getLogger(__name__)
 

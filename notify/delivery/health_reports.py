@@ -7,7 +7,7 @@ from typing import Final
 
 from notify.delivery.health import ProviderHealth
 from notify.errors import LedgerUnavailable
-from notify.limits import Limits
+from notify.stores.limits import Limits
 
 _EVERY: Final = 1.0
 

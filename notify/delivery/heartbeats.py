@@ -3,14 +3,14 @@
 import secrets
 from dataclasses import replace
 
-from notify.core.heartbeats import HEARTBEAT_RETENTION
+from notify.core.lifecycle.heartbeats import HEARTBEAT_RETENTION
 from notify.core.message import Envelope
 from notify.core.outcomes import Accepted
 from notify.delivery.claiming import BasePipeline
 from notify.delivery.results import Handled, PauseQueue
 from notify.errors import LedgerUnavailable, ShardUnavailable
-from notify.ledger import Claimed
-from notify.limits.availability import Availability
+from notify.stores.ledger import Claimed
+from notify.stores.limits.availability import Availability
 
 
 def deliver_heartbeat(

@@ -6,14 +6,14 @@ as sent once RabbitMQ has confirmed it on the queue ``notify.inbox``.
 
 from datetime import UTC, datetime
 
-from notify.broker import Publisher
-from notify.broker.topology import INBOX
-from notify.core.inbox import InboxItem, NewItem, encode_item
+from notify.core.directory.person import person_key
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, Reason, TemporaryFailure, UnknownOutcome
-from notify.core.person import person_key
+from notify.core.workflows.inbox import InboxItem, NewItem, encode_item
 from notify.errors import PublishError, Unavailable, Unconfirmed
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import INBOX
 
 
 class InboxProvider:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from notify.core.notification import Notification
-from notify.loop import in_thread
+from notify.runtime.loop import in_thread
 
 LARGE_BYTES: Final = 262_144
 """Up to this size, reading or encoding a message takes about a millisecond."""

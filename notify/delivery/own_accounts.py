@@ -5,12 +5,12 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from notify.config import AnyProvider
-from notify.core.accounts import HEALTHY, AccountHealth, StoredAccount
+from notify.core.directory.accounts import HEALTHY, AccountHealth, StoredAccount
 from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Reason
-from notify.core.times import micros
-from notify.limits.availability import Availability, ProviderStatus
+from notify.core.time.times import micros
 from notify.providers.routing import counting_accounts
+from notify.stores.limits.availability import Availability, ProviderStatus
 
 if TYPE_CHECKING:
     from notify.providers.accounts import OpenAccount

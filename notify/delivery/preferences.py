@@ -11,18 +11,18 @@ from typing import NamedTuple
 
 from notify.config.categories import Category, effective_choice, unknown_category_text
 from notify.config.zonenames import zone
-from notify.core.conditions import Conditions
-from notify.core.history import Cause
+from notify.core.directory.person import Person
+from notify.core.directory.preferences import opted_out_text
+from notify.core.directory.quiet_hours import deferral_text, quiet_period
+from notify.core.directory.tenant import SENDER_FIELDS, Tenant
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Skipped
-from notify.core.person import Person
-from notify.core.preferences import opted_out_text
-from notify.core.quiet_hours import deferral_text, quiet_period
-from notify.core.tenant import SENDER_FIELDS, Tenant
-from notify.recipients import hash_recipient
+from notify.core.workflows.conditions import Conditions
+from notify.core.workflows.history import Cause
+from notify.formats.recipients import hash_recipient
 
 
 class QuietWait(NamedTuple):

@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from notify.limits import Limits, ProviderAccount
-from notify.limits.streaks import Scope, Streak
+from notify.stores.limits import Limits, ProviderAccount
+from notify.stores.limits.streaks import Scope, Streak
 
 # If a probe may be lost, it is at most one of so many notifications.
 _ONE_IN: Final = 20

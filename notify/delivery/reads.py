@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
-from notify.core.person import Person
-from notify.core.tenant import Tenant
-from notify.directory.endpoints import EndpointTarget
-from notify.redis_client.connection import Command
 from notify.stores import Stores
+from notify.stores.directory.endpoints import EndpointTarget
+from notify.stores.redis.connection import Command
 
 
 @dataclass(kw_only=True, slots=True)

@@ -18,10 +18,10 @@ from notify.core.outcomes import DeliveryFailure, Outcome
 from notify.delivery.bulkhead import Bulkhead, SendSlot
 from notify.delivery.results import Handled
 from notify.errors import LedgerUnavailable
-from notify.limits import Limits, ReceiverPermit
-from notify.recipients import mask
-from notify.redis_client.connection import Command
-from notify.telemetry.logs import recurring
+from notify.formats.recipients import mask
+from notify.runtime.telemetry.logs import recurring
+from notify.stores.limits import Limits, ReceiverPermit
+from notify.stores.redis.connection import Command
 
 log = logging.getLogger(__name__)
 

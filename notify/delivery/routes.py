@@ -4,9 +4,9 @@ from typing import Final
 
 from notify.core.channels import has_phone_numbers
 from notify.core.notification import Notification
-from notify.loop import in_thread
-from notify.recipients import country_of
-from notify.recipients.routes import SHARED_CODES, Route, route_of
+from notify.formats.recipients import country_of
+from notify.formats.recipients.routes import SHARED_CODES, Route, route_of
+from notify.runtime.loop import in_thread
 
 # The country of each prefix of the shared calling codes, of which there are 2,000.
 _COUNTRIES: Final[dict[str, str]] = {}

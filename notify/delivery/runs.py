@@ -12,17 +12,17 @@ from functools import partial
 from typing import Any, Final
 
 from notify.config import ChannelSettings
+from notify.core.directory.person import person_key
 from notify.core.family import message_ids
-from notify.core.guard_retention import GUARDS, Guard
-from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.local_time import ALL_ZONES
+from notify.core.lifecycle.guard_retention import GUARDS, Guard
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, Routed, Skipped, Waiting
-from notify.core.person import person_key
-from notify.core.runs import ROUTER, HistoryKind
+from notify.core.time.local_time import ALL_ZONES
+from notify.core.workflows.history import Cause
+from notify.core.workflows.runs import ROUTER, HistoryKind
 from notify.delivery.claiming import ClaimedMessage, as_claimed
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
@@ -31,9 +31,9 @@ from notify.delivery.results import Handled, PauseQueue, Requeue, RequeueMarked
 from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.delivery.verdict import PROCEED, ClaimFacts, Verdict, judge
 from notify.errors import LedgerUnavailable, ShardUnavailable
-from notify.ledger import HistoryEntry
-from notify.ledger.claims import Claim, Unpublished
-from notify.ledger.runs import ClaimEnded
+from notify.stores.ledger import HistoryEntry
+from notify.stores.ledger.claims import Claim, Unpublished
+from notify.stores.ledger.runs import ClaimEnded
 from notify.workflows.children import Continuing, Copy
 from notify.workflows.router import Reads, Router, RunOutcome
 

@@ -1,6 +1,6 @@
 """A worker's decisions about second tries: which messages get a copy, and who may send one.
 
-``core.second_tries`` explains the mechanism.
+``core.lifecycle.second_tries`` explains the mechanism.
 """
 
 from collections.abc import Callable, Collection
@@ -8,13 +8,13 @@ from datetime import datetime
 
 from notify.config import ChannelSettings
 from notify.config.channels import PhoneSettings
+from notify.core.lifecycle.second_tries import deadline, is_eligible, second_envelope
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.second_tries import deadline, is_eligible, second_envelope
 from notify.delivery.own_accounts import OwnAccounts
 from notify.delivery.providers import Providers
-from notify.ledger.second_tries import SecondTry
 from notify.providers.template_choice import lacks_template_entry
+from notify.stores.ledger.second_tries import SecondTry
 
 
 class SecondTryRule:

@@ -11,18 +11,24 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final
 
-from notify.broker import Publisher
-from notify.broker.topology import DEAD, delay_queue, direct_to_queue, encode_for_queue, work_queue
 from notify.core import deadletter
-from notify.core.conditions import without_fallback
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import FLOOD
+from notify.core.workflows.conditions import without_fallback
 from notify.delivery.large_emails import work_on
 from notify.errors import PublishError, Unavailable
-from notify.ledger import Ledger, NextStep
-from notify.telemetry.logs import event, recurring
+from notify.runtime.telemetry.logs import event, recurring
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import (
+    DEAD,
+    delay_queue,
+    direct_to_queue,
+    encode_for_queue,
+    work_queue,
+)
+from notify.stores.ledger import Ledger, NextStep
 
 log = logging.getLogger(__name__)
 

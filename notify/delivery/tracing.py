@@ -6,7 +6,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Accepted, DeliveryFailure, Routed, Skipped, Waiting
 
 if TYPE_CHECKING:
-    from notify.telemetry.spans import OpenSpan, SpanSource
+    from notify.runtime.telemetry.spans import OpenSpan, SpanSource
 
 
 def begin_attempt(source: "SpanSource", verb: str, envelope: Envelope) -> "OpenSpan":

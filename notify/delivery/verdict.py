@@ -11,19 +11,19 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple, assert_never
 
 from notify.config.categories import Category
-from notify.core.broadcasts import LEFT_TEXT
+from notify.core.directory.person import Person
+from notify.core.directory.preferences import ERASED_TEXT
+from notify.core.directory.tenant import Tenant, tenant_failure
 from notify.core.family import emptied_text
-from notify.core.guard_retention import GUARDS, Guard, Retentions, outlived
-from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.guard_retention import GUARDS, Guard, Retentions, outlived
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import FLOOD, CannotSend, PermanentFailure, Reason, Skipped
-from notify.core.person import Person
-from notify.core.preferences import ERASED_TEXT
-from notify.core.runs import joined_a_digest
-from notify.core.tenant import Tenant, tenant_failure
+from notify.core.workflows.broadcasts import LEFT_TEXT
+from notify.core.workflows.history import Cause
+from notify.core.workflows.runs import joined_a_digest
 from notify.delivery.preferences import (
     QuietWait,
     has_left,
@@ -31,8 +31,8 @@ from notify.delivery.preferences import (
     quiet_wait,
     with_tenants_sender,
 )
-from notify.directory.endpoints import EndpointTarget
-from notify.directory.suppressions import RecipientStatus, stops_endpoints
+from notify.stores.directory.endpoints import EndpointTarget
+from notify.stores.directory.suppressions import RecipientStatus, stops_endpoints
 
 EXPIRED: Final = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
 LEFT_ADDRESS: Final = PermanentFailure(

@@ -13,7 +13,6 @@ from typing import Any, Final, Protocol
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.zone_rules import load_zone, offset_at, same_local_time
-from notify.core.clock import site_now
 from notify.core.kinds import WORKFLOW_KINDS, Kind
 from notify.core.labels import (
     APPLICATION_LABEL,
@@ -22,8 +21,9 @@ from notify.core.labels import (
     InternalLabels,
     without_labels,
 )
+from notify.core.lifecycle.record import State
 from notify.core.notification import Notification
-from notify.core.record import State
+from notify.core.time.clock import site_now
 from notify.errors import (
     ConfigError,
     IdReused,
@@ -34,14 +34,14 @@ from notify.errors import (
     RateExceeded,
     ShardUnavailable,
 )
+from notify.formats.recipients import hash_recipient, mask
 from notify.intake.broadcasts import accepted_from
 from notify.intake.building import build, prepare
 from notify.intake.codes import urgent_if_code
 from notify.intake.permissions import authorize
 from notify.intake.request import SendRequest
 from notify.intake.runs import mark_application
-from notify.ledger.admissions import Admission, Admissions, Allowance, IdUse
-from notify.recipients import hash_recipient, mask
+from notify.stores.ledger.admissions import Admission, Admissions, Allowance, IdUse
 from notify.templates import Templates
 
 _REUSED: Final = "The id was used with another recipient, other content or another time"

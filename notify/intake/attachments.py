@@ -5,8 +5,8 @@ from collections.abc import Sequence
 
 from notify.config import Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
-from notify.core.attachments import Attachment, check_path
-from notify.core.media_types import media_type
+from notify.core.fields.attachments import Attachment, check_path
+from notify.core.fields.media_types import media_type
 from notify.errors import InvalidNotification
 
 

@@ -5,11 +5,11 @@ from datetime import datetime
 from typing import Any
 
 from notify.config.api_keys import ApiKey
-from notify.core.broadcasts import BroadcastOrigin, read_audience
-from notify.core.clock import site_now
 from notify.core.notification import Notification
 from notify.core.placeholders import AUDIENCE_RECIPIENT
-from notify.core.runs import PERSON
+from notify.core.time.clock import site_now
+from notify.core.workflows.broadcasts import BroadcastOrigin, read_audience
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidNotification
 from notify.intake.request import SendRequest
 

@@ -10,17 +10,18 @@ from notify.config import ChannelSettings, EmailSettings, Settings
 from notify.config.languages import requested_language
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
-from notify.core.accounts import ACCOUNT_CHANNELS
-from notify.core.clock import site_now
-from notify.core.inbox import INBOX_CHANNEL
+from notify.core.directory.accounts import ACCOUNT_CHANNELS
+from notify.core.directory.tenant import read_tenant_id
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.kinds import Kind
 from notify.core.labels import TENANT_LABEL, InternalLabels, as_secret, without_template_category
-from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import MAX_MESSAGE_BYTES, Notification, check_size
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.runs import PERSON
-from notify.core.tenant import read_tenant_id
+from notify.core.time.clock import site_now
+from notify.core.time.local_time import FIRST_ZONE, PERSONS_ZONE
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidNotification
+from notify.formats.recipients import read_recipient
 from notify.intake.attachments import check_attached
 from notify.intake.broadcasts import broadcast_fields
 from notify.intake.events import build_event, is_event_request
@@ -32,7 +33,6 @@ from notify.intake.sms import prepare_sms
 from notify.intake.template_category import with_template_category
 from notify.providers.http.content import check_fits
 from notify.providers.webhooks.chats import is_for_program
-from notify.recipients import read_recipient
 
 if TYPE_CHECKING:
     from notify.templates import Templates

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.login_codes import LONGEST_CODE
+from notify.core.lifecycle.login_codes import LONGEST_CODE
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidNotification
 

@@ -8,7 +8,7 @@ import re
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from notify.core import mime
+from notify.core.fields import mime
 
 _REFERENCE: Final = re.compile(rb"""cid:([^\s"'<>()]{1,998})""", re.IGNORECASE)
 _SIGNATURE: Final = re.compile(r"application/(x-)?(pkcs7|pgp)-signature")

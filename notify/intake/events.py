@@ -6,13 +6,13 @@ Otherwise it is accepted like a webhook.
 from collections.abc import Mapping
 from typing import Any
 
-from notify.core.broadcasts import MAX_BROADCAST_ID
-from notify.core.endpoints import MAX_EVENT_BYTES, check_event
+from notify.core.directory.endpoints import MAX_EVENT_BYTES, check_event
+from notify.core.directory.tenant import read_tenant_id
 from notify.core.labels import BROADCAST_LABEL, EVENT_TYPE_LABEL, TENANT_LABEL
 from notify.core.notification import Notification
 from notify.core.placeholders import address_of, is_tenants_address
-from notify.core.runs import MAX_RUN_LABELS
-from notify.core.tenant import read_tenant_id
+from notify.core.workflows.broadcasts import MAX_BROADCAST_ID
+from notify.core.workflows.runs import MAX_RUN_LABELS
 from notify.errors import InvalidNotification
 from notify.intake.request import SendRequest
 

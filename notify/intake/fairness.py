@@ -14,12 +14,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from notify.broker.topology import work_queue
 from notify.config import Settings
-from notify.core.runs import PERSON
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.runs import require_workflow
 from notify.stores import Stores
+from notify.stores.broker.topology import work_queue
 from notify.templates import Templates
 
 ALLOWANCE: Final = 40

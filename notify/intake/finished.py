@@ -13,21 +13,21 @@ from datetime import datetime
 from typing import Final
 
 from notify.config import Settings
-from notify.core import mime
-from notify.core.email_fields import MAX_NAME, Mailbox, name_problem, read_mailbox
+from notify.core.fields import mime
+from notify.core.fields.email_fields import MAX_NAME, Mailbox, name_problem, read_mailbox
+from notify.core.fields.thread_ids import message_id_prefix
 from notify.core.labels import CATEGORY_LABEL, FIRST_ID_LABEL, SUBMISSION_LABEL
 from notify.core.notification import MAX_ID, MAX_LABEL_VALUE, MAX_LABELS, PRIORITIES, new_id
-from notify.core.thread_ids import message_id_prefix
 from notify.errors import InvalidNotification
+from notify.formats.mail.headers import is_plain, readable
+from notify.formats.mail.parts import header_reader
+from notify.formats.mail.short_lines import with_short_lines
+from notify.formats.recipients import canonical
+from notify.formats.recipients.addressees import mailboxes_in
 from notify.intake.finished_limits import check_envelope, check_site_limits
 from notify.intake.hashed_headers import header_for_hashes
 from notify.intake.permissions import checked_recipient, is_providers_own
 from notify.intake.request import SendRequest
-from notify.mail.headers import is_plain, readable
-from notify.mail.parts import header_reader
-from notify.mail.short_lines import with_short_lines
-from notify.recipients import canonical
-from notify.recipients.addressees import mailboxes_in
 
 _OPTIONS: Final = ("X-Notify-Id", "X-Notify-Priority", "X-Notify-Category")
 _KNOWN_OPTIONS: Final = frozenset(each.lower() for each in _OPTIONS)

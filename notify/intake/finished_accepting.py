@@ -8,6 +8,7 @@ from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.senders import ANY_SENDER
 from notify.core.labels import FIRST_ID_LABEL
+from notify.formats.recipients import canonical
 from notify.intake.accepting import Submission, accept_together
 from notify.intake.building import may_have_senders
 from notify.intake.content_ids import hash_without_content_ids, request_hash
@@ -18,8 +19,7 @@ from notify.intake.permissions import full_id
 from notify.intake.publishing import publish
 from notify.intake.request import SendRequest
 from notify.intake.services import IntakeServices
-from notify.ledger.admissions import Allowance, IdUse
-from notify.recipients import canonical
+from notify.stores.ledger.admissions import Allowance, IdUse
 
 
 def submit_finished(

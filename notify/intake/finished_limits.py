@@ -1,4 +1,7 @@
-"""The limits on a finished email's size and recipients. ``core.mime`` limits its structure."""
+"""The limits on a finished email's size and recipients.
+
+``core.fields.mime`` limits its structure.
+"""
 
 from collections.abc import Sequence
 from typing import Final
@@ -6,11 +9,11 @@ from typing import Final
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.limits import burst_of
-from notify.core import mime
-from notify.core.exact_json import readable_size
+from notify.core.fields import mime
 from notify.core.notification import MAX_MESSAGE_BYTES
+from notify.core.text.exact_json import readable_size
 from notify.errors import InvalidNotification
-from notify.mail.parts import bytes_of
+from notify.formats.mail.parts import bytes_of
 
 MAX_EMAIL_BYTES: Final = 10 * 2**20
 MAX_RECIPIENTS: Final = 1000

@@ -9,16 +9,16 @@ from datetime import datetime
 from functools import partial
 
 from notify.config.api_keys import ApiKey
+from notify.core.directory.tenant import Tenant
 from notify.core.notification import Notification
-from notify.core.tenant import Tenant
 from notify.errors import LedgerUnavailable, NotifyError
 from notify.intake.accepting import Submission, accept, submit
 from notify.intake.permissions import authorize_tenant
 from notify.intake.publishing import publish
 from notify.intake.request import SendRequest
 from notify.intake.services import IntakeServices
-from notify.ledger.admissions import Allowance
 from notify.stores import Stores
+from notify.stores.ledger.admissions import Allowance
 
 
 def submit_request(

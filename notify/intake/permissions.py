@@ -11,19 +11,19 @@ from typing import Final
 from notify.config import EmailSettings, Settings
 from notify.config.api_keys import ApiKey
 from notify.config.senders import allows_sender
-from notify.core.broadcasts import MAX_BROADCAST_ID
 from notify.core.channels import RECIPIENT_CHECKS
-from notify.core.email_fields import COPY_FIELDS, Mailbox, read_mailbox
+from notify.core.directory.tenant import Tenant, unknown_tenant_text
+from notify.core.fields.email_fields import COPY_FIELDS, Mailbox, read_mailbox
 from notify.core.labels import REQUIRED_ALWAYS_LABEL, REQUIRED_LABEL, LabelRule, labels_with
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, Notification, check_encodable
 from notify.core.placeholders import url_reserved_for
-from notify.core.runs import MAX_RUN_ID, PERSON
-from notify.core.tenant import Tenant, unknown_tenant_text
+from notify.core.workflows.broadcasts import MAX_BROADCAST_ID
+from notify.core.workflows.runs import MAX_RUN_ID, PERSON
 from notify.errors import InvalidNotification, NotAllowed
+from notify.formats.recipients import canonical, read_recipient
 from notify.intake.events import is_event_request
 from notify.intake.request import SendRequest
-from notify.recipients import canonical, read_recipient
 from notify.templates.links import break_links, mark
 
 _RESERVED_LABELS: Final = labels_with(LabelRule.NOT_FROM_KEYS)

@@ -8,9 +8,9 @@ from typing import Any, TypeVar, cast
 
 from notify.config import Settings
 from notify.config.categories import check_preferences
-from notify.core.person import PERSON_FIELDS
-from notify.core.properties import PropertyValue, read_name, read_properties
-from notify.core.recipient_syntax import person_id_problem, person_id_text
+from notify.core.directory.person import PERSON_FIELDS
+from notify.core.directory.properties import PropertyValue, read_name, read_properties
+from notify.core.fields.recipient_syntax import person_id_problem, person_id_text
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.push import check_device

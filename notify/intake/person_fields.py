@@ -6,12 +6,12 @@ from typing import Any
 from notify.config.languages import read_language
 from notify.config.zonenames import zone
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.person import check_to
+from notify.core.directory.person import check_to
+from notify.core.directory.quiet_hours import parse_quiet_hours, size_problem
+from notify.core.fields.recipient_syntax import trim
 from notify.core.placeholders import url_reserved_for
-from notify.core.quiet_hours import parse_quiet_hours, size_problem
-from notify.core.recipient_syntax import trim
 from notify.errors import InvalidNotification
-from notify.recipients import canonical, read_recipient
+from notify.formats.recipients import canonical, read_recipient
 
 
 def read_to(to: Any, region: str | None, prefix: str = "to.") -> dict[str, Any]:

@@ -2,11 +2,11 @@
 
 from collections.abc import Container, Sequence
 
-from notify.broker.publisher import publish_outcome
 from notify.core.notification import Notification
 from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake.fairness import QueueRoute, route_of, sender_name
 from notify.intake.services import IntakeServices
+from notify.stores.broker.publisher import publish_outcome
 
 
 def publish(

@@ -2,11 +2,11 @@
 
 from notify.config import Settings
 from notify.core.channels import DEVICE
-from notify.core.devices import Device
+from notify.core.fields.devices import Device
 from notify.core.placeholders import is_callback_url
 from notify.errors import InvalidNotification
+from notify.formats.recipients import canonical
 from notify.providers.capabilities import device_refusal
-from notify.recipients import canonical
 
 
 def check_device(address: str, settings: Settings) -> None:

@@ -8,8 +8,7 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final, Self
 
-from notify.core.attachments import Attachment, read_attachments
-from notify.core.local_time import ALL_ZONES
+from notify.core.fields.attachments import Attachment, read_attachments
 from notify.core.notification import (
     DELIVERY_FIELDS,
     VERSION,
@@ -18,6 +17,7 @@ from notify.core.notification import (
     parse_instant,
     read_channels,
 )
+from notify.core.time.local_time import ALL_ZONES
 from notify.errors import InvalidNotification
 
 RENDERED: Final = ("subject", "body", "html", "link", "data")

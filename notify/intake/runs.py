@@ -5,7 +5,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from notify.config import Settings
-from notify.core.attachments import Attachment, check_attachments
+from notify.core.directory.tenant import read_tenant_id
+from notify.core.fields.attachments import Attachment, check_attachments
 from notify.core.labels import (
     APPLICATION_LABEL,
     BROADCAST_LABEL,
@@ -14,10 +15,9 @@ from notify.core.labels import (
     LabelRule,
     labels_with,
 )
-from notify.core.local_time import PERSONS_ZONE
 from notify.core.notification import Notification
-from notify.core.runs import MAX_RUN_ID, MAX_RUN_LABELS
-from notify.core.tenant import read_tenant_id
+from notify.core.time.local_time import PERSONS_ZONE
+from notify.core.workflows.runs import MAX_RUN_ID, MAX_RUN_LABELS
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.request import SendRequest, json_form

@@ -8,8 +8,8 @@ from notify.core.notification import Notification
 from notify.errors import NotifyError
 from notify.intake.accepting import OnceScheduler
 from notify.intake.fairness import Fairness
+from notify.runtime.telemetry.metrics import WebMetrics
 from notify.stores import Stores
-from notify.telemetry.metrics import WebMetrics
 from notify.templates import Templates
 
 

@@ -5,10 +5,10 @@ from typing import Any, Final
 
 from notify.config import Settings
 from notify.core.channels import has_phone_numbers, has_segments
+from notify.core.fields.segments import character_name, prepare_text
 from notify.core.notification import Notification
-from notify.core.segments import character_name, prepare_text
 from notify.errors import InvalidNotification
-from notify.recipients import in_e164, mask, normalise_phone
+from notify.formats.recipients import in_e164, mask, normalise_phone
 
 # The ASCII characters that take one septet in GSM 7-bit, and the room in a concatenated segment.
 _PLAIN: Final = re.compile(r"[\n\r -Z_a-z]+")

@@ -25,16 +25,14 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from notify.archive import ArchivedLetter, DeadLetterFilter
-from notify.archive.records import RecordFilter
 from notify.batches.publishing import run_batch
 from notify.batches.recipient_file import csv_rows
 from notify.batches.replay_rules import ReplayRequest
 from notify.client import Client
 from notify.config import Settings, load_settings
 from notify.config.load import WEBHOOK_SANDBOX
+from notify.core.lifecycle.record import State
 from notify.core.notification import Notification
-from notify.core.record import State
 from notify.errors import NotifyError, Unavailable
 from notify.local.application import (
     CALLBACK_PATH,
@@ -57,12 +55,14 @@ from notify.local.processes import (
 )
 from notify.local.second_terminal import forget_earlier_run, write_instructions
 from notify.local.servers import PrivateServers, servers_from_environment
+from notify.runtime.telemetry.logs import legible
 from notify.schedules.failed.replaying import replays_on
 from notify.schedules.schedule import notification as notification_of
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
 from notify.stores import Stores, provision
-from notify.telemetry.logs import legible
+from notify.stores.archive import ArchivedLetter, DeadLetterFilter
+from notify.stores.archive.records import RecordFilter
 from notify.testing.sandbox import Answer, Received, Sandbox
 
 # The recipients in demo.csv whose gateways fail.

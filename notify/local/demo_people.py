@@ -9,8 +9,8 @@ from typing import Final
 from notify.client import Client
 from notify.config.categories import CATEGORIES_FILE
 from notify.config.shipped import shipped_config
-from notify.core.person import person_key
-from notify.core.record import State
+from notify.core.directory.person import person_key
+from notify.core.lifecycle.record import State
 from notify.local.demo_sequence import TRIAL, TrialStory, write_sequence_config
 from notify.operations.people.people import People
 from notify.operations.people.topics import Topics

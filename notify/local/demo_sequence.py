@@ -8,8 +8,8 @@ from typing import Final
 
 from notify.config.sequences import SEQUENCES_FOLDER, load_sequence, sequence_path
 from notify.config.shipped import shipped_config
-from notify.core.record import State
-from notify.core.sequences import AcknowledgedBy
+from notify.core.lifecycle.record import State
+from notify.core.workflows.sequences import AcknowledgedBy
 from notify.intake.sequences.request import SequenceRequest
 from notify.lookup.sequence_status import find_plan, sequence_status
 from notify.operations.people.people import People

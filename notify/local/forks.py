@@ -16,7 +16,7 @@ from typing import Final
 
 from notify.local.servers.guard import GRACE, signal_group
 from notify.local.servers.process import STOP_SECONDS
-from notify.telemetry.tracing import span_source
+from notify.runtime.telemetry.tracing import span_source
 
 NOTIFY: Final = (sys.executable, "-m", "notify")
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)

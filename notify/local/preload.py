@@ -10,7 +10,7 @@ from notify.config.providers import build_provider_validators
 _MODULES: Final = (
     *("notify.cli.programs", "notify.local.forks", "notify.worker.process", "notify.delivery.runs"),
     *("notify.workflows.router", "notify.archiver.process", "notify.schedules.beat.scheduler"),
-    "notify.exporter.process",
+    "notify.maintenance.exporter.process",
     # The libraries import these only when they first use them.
     *("celery.app.log", "celery.backends.base", "celery.worker.components"),
     *("celery.worker.autoscale", "kombu.transport.pyamqp", "sqlalchemy.dialects.sqlite"),

@@ -9,9 +9,6 @@ from pathlib import Path
 from typing import Final, Self, TypeAlias
 from urllib.parse import urlsplit, urlunsplit
 
-from notify.broker import consumers
-from notify.broker.management import Management
-from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import Unavailable
@@ -19,9 +16,12 @@ from notify.local.forks import NOTIFY, ForkedService
 from notify.local.servers import Servers, servers_from_environment
 from notify.local.servers.private import BROKER_MANAGEMENT_URL
 from notify.local.servers.process import GuardedProcess
-from notify.redis_client.connection import Command, translated
 from notify.stores import Stores
+from notify.stores.broker import consumers
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import DEAD, work_queue
 from notify.stores.provision import declare_all
+from notify.stores.redis.connection import Command, translated
 from notify.testing.sandbox import Sandbox
 
 _Process: TypeAlias = GuardedProcess | ForkedService

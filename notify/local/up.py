@@ -44,11 +44,11 @@ from notify.local.servers.cluster import RABBITMQ_ADVANCED_SETTINGS
 from notify.local.servers.ports import LOOPBACK, reserve
 from notify.local.servers.private import lock_directory
 from notify.local.servers.programs import USUAL_STATISTICS_MS
+from notify.maintenance.upgrade.steps import convert_stored_data
 from notify.stores import Stores, provision
 from notify.templates.checks import check_templates, condition_warnings
 from notify.templates.directory import Templates
 from notify.testing.sandbox import Sandbox
-from notify.upgrade.steps import convert_stored_data
 from notify.workflows.checks import check_workflows, workflow_warnings
 
 _NAME: Final = "notify-up"

@@ -4,25 +4,21 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
-from notify.archive import ArchivedLetter
-from notify.archive.letters import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
-from notify.archive.records.expired_digests import lacks_its_items
 from notify.core.deadletter import DeadLetter
 from notify.core.family import ancestor_ids, digest_in_family, parent_id
-from notify.core.history import Cause, failure_cause
 from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
 from notify.core.labels import InternalLabels
-from notify.core.outcomes import DeliveryFailure, Reason
-from notify.core.record import Result, State
-from notify.core.runs import joined_a_digest
-from notify.core.status import (
+from notify.core.lifecycle.record import Result, State
+from notify.core.lifecycle.status import (
     CLOSED_STATES,
     DEAD_STATES,
     DELIBERATE_REASONS,
     FAILED_STATES,
     SENT_STATES,
 )
-from notify.limits.evidence import FailureKind, evidence_of_receipt
+from notify.core.outcomes import DeliveryFailure, Reason
+from notify.core.workflows.history import Cause, failure_cause
+from notify.core.workflows.runs import joined_a_digest
 from notify.lookup.causes import cause_text, explain_for
 from notify.lookup.run_outcome import (
     concerning_failures,
@@ -43,6 +39,10 @@ from notify.providers.explanations import (
     is_vendors_meaning,
 )
 from notify.providers.remedies import SETUP_FAULTS, diagnose
+from notify.stores.archive import ArchivedLetter
+from notify.stores.archive.letters.rows import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
+from notify.stores.archive.records.expired_digests import lacks_its_items
+from notify.stores.limits.evidence import FailureKind, evidence_of_receipt
 
 _CLOSED: Final = {
     ERASED: "the recipient's data has been erased, and only statistics remain",
@@ -112,7 +112,8 @@ def _advise_family(story: Story, now: datetime) -> Advice:
 def needs_attention(story: Story, now: datetime) -> bool:
     """Whether it or a descendant has failed, and nobody has dealt with that.
 
-    For a run, ``core.results`` says which failures count. The advice then calls for action.
+    For a run, ``core.workflows.results`` says which failures count. The advice then calls for
+    action.
     """
     is_set_aside = not story.ledger and (story.scheduled or {}).get("state") == "quarantined"
     is_open = story.is_open_failure

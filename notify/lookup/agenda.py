@@ -6,17 +6,15 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, tzinfo
 from typing import Any, Final
 
-from notify.archive import RecordFilter
-from notify.archive.changes import latest_changes
 from notify.config.zonenames import zone as named_zone
-from notify.core.changes import person_subject
 from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.directory.changes import person_subject
+from notify.core.directory.person import Person
 from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.labels import InternalLabels
-from notify.core.local_time import instant_in
-from notify.core.person import Person
-from notify.core.record import State
-from notify.core.runs import PERSON
+from notify.core.lifecycle.record import State
+from notify.core.time.local_time import instant_in
+from notify.core.workflows.runs import PERSON
 from notify.lookup.cancelled_rows import CurrentRecords
 from notify.lookup.identities import Identities, identities_of
 from notify.lookup.status import look_up_scheduled
@@ -36,6 +34,8 @@ from notify.schedules.storage.recipient_index import (
 )
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import RecordFilter
+from notify.stores.archive.changes import latest_changes
 
 # The index is in the order of names, so this many are read to find the soonest.
 MAX_READ: Final = 500

@@ -4,13 +4,17 @@ from collections import Counter
 from datetime import datetime
 from typing import Final
 
-from notify.archive import RecordFilter
-from notify.archive.records.broadcast_results import count_deferred, count_results, runs_with_result
-from notify.core.broadcasts import FanOutProgress
-from notify.core.record import Result, State
+from notify.core.lifecycle.record import Result, State
+from notify.core.workflows.broadcasts import FanOutProgress
 from notify.lookup.cancelled_rows import CurrentRecords
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import RecordFilter
+from notify.stores.archive.records.broadcast_results import (
+    count_deferred,
+    count_results,
+    runs_with_result,
+)
 
 # So many pending runs are checked one by one.
 _EXAMINED: Final = 250

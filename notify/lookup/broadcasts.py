@@ -6,11 +6,10 @@ Functions raise ``NotFound`` for any other id, and ``Unavailable``.
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from notify.archive.records.broadcast_results import runs_with_result
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.pages import Page
-from notify.core.record import Result, State
+from notify.core.lifecycle.record import Result, State
+from notify.core.storage.pages import Page
 from notify.errors import NotFound
 from notify.lookup.advice import needs_attention
 from notify.lookup.causes import cause_text
@@ -19,6 +18,7 @@ from notify.lookup.status import look_up
 from notify.lookup.story import Descendant, Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive.records.broadcast_results import runs_with_result
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

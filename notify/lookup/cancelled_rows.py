@@ -8,19 +8,19 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.core.family import message_ids
-from notify.core.history import read_history
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.lifecycle.status import PENDING_STATES
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, Result, State
-from notify.core.results import MemberStatus, RunFacts, judge_run
-from notify.core.runs import joined_a_digest
-from notify.core.status import PENDING_STATES
+from notify.core.workflows.history import read_history
+from notify.core.workflows.results import MemberStatus, RunFacts, judge_run
+from notify.core.workflows.runs import joined_a_digest
 from notify.errors import LedgerUnavailable
-from notify.ledger.cancellations import selectors
 from notify.lookup.states import look_up_states
 from notify.schedules.store import Schedules
+from notify.stores.archive import RecordFilter, RecordPage, RecordStore
+from notify.stores.ledger.cancellations import selectors
 
 _MAX_READS: Final = 5
 _SPLIT: Final = "~"

@@ -5,10 +5,10 @@ A delivery has no provider: it goes straight to the server of a tenant, who is a
 
 from typing import Final
 
-from notify.core.history import Cause
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.outcomes import Reason
-from notify.core.results import NOT_CONFIRMED
+from notify.core.workflows.history import Cause
+from notify.core.workflows.results import NOT_CONFIRMED
 from notify.providers.explanations import Explanation, explain
 
 _SERVER: Final = "the customer's server"

@@ -12,18 +12,18 @@ from typing import Any, Final
 from notify.config import Settings
 from notify.config.content import KINDS_WITH_CONTENT, ContentSettings, Exclusion
 from notify.config.links import without_tokens
-from notify.core.clock import site_now
-from notify.core.email_fields import EMAIL_FIELDS
-from notify.core.exact_json import readable_json
-from notify.core.kept_content import KeptContent, unpack
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.push import PUSH_FIELDS
-from notify.core.record import NotificationRecord
-from notify.core.status import SENT_STATES
+from notify.core.fields.email_fields import EMAIL_FIELDS
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
+from notify.core.fields.push import PUSH_FIELDS
+from notify.core.lifecycle.kept_content import KeptContent, unpack
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.lifecycle.status import SENT_STATES
+from notify.core.text.exact_json import readable_json
+from notify.core.time.clock import site_now
+from notify.formats.mail.content import content_of
 from notify.lookup.dead_letters import readable_content
 from notify.lookup.secrecy import exclusion_of, is_secret_copy
 from notify.lookup.story import Story
-from notify.mail.content import content_of
 from notify.stores import Stores
 from notify.stores.erased_content import are_erased
 

@@ -12,9 +12,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from notify.archive import ArchivedLetter
-from notify.archive.ids import latest_states
-from notify.archive.letters import OPEN
 from notify.batches.batch import Batch
 from notify.batches.cancelled_letters import letter_cancellations
 from notify.batches.old_letters import age_obstacle, may_repeat_steps
@@ -22,25 +19,30 @@ from notify.batches.replay_rules import describe_change
 from notify.batches.store import FAILED, SENT, BatchStore
 from notify.config import Settings
 from notify.config.types import parse_duration
-from notify.core.clock import site_now
-from notify.core.conditions import without_conditions
-from notify.core.email_fields import EMAIL_FIELDS
-from notify.core.endpoints import is_probe
-from notify.core.exact_json import parse_json, readable_json
+from notify.core.directory.endpoints import is_probe
 from notify.core.family import parent_id
-from notify.core.history import Cause, failure_cause
+from notify.core.fields.email_fields import EMAIL_FIELDS
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
+from notify.core.fields.push import PUSH_FIELDS
 from notify.core.kinds import WORKFLOW_KINDS, Kind
+from notify.core.lifecycle.status import (
+    StatusEvidence,
+    derive_state,
+    is_interruption,
+    may_have_arrived,
+)
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.placeholders import read_address
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.push import PUSH_FIELDS
-from notify.core.runs import EVENT, without_quiet_waits
-from notify.core.status import StatusEvidence, derive_state, is_interruption, may_have_arrived
-from notify.core.times import utc
-from notify.directory.suppressions import Suppression
+from notify.core.text.exact_json import parse_json, readable_json
+from notify.core.time.clock import site_now
+from notify.core.time.times import utc
+from notify.core.workflows.conditions import without_conditions
+from notify.core.workflows.history import Cause, failure_cause
+from notify.core.workflows.runs import EVENT, without_quiet_waits
 from notify.errors import InvalidNotification, LedgerUnavailable
-from notify.ledger import LedgerEntry
+from notify.formats.mail.content import content_of
+from notify.formats.recipients import mask
 from notify.lookup.advice import advise_letter, explain_letter
 from notify.lookup.causes import explain_for
 from notify.lookup.naming import in_prose
@@ -48,10 +50,13 @@ from notify.lookup.spreadsheets import csv_cell
 from notify.lookup.story import Advice
 from notify.lookup.timeline import join_lines, letter_timeline, timeline_lines
 from notify.lookup.waits import is_quiet_wait
-from notify.mail.content import content_of
 from notify.providers.explanations import enhanced_code, enhanced_meaning, meaning
-from notify.recipients import mask
 from notify.stores import Stores
+from notify.stores.archive import ArchivedLetter
+from notify.stores.archive.ids import latest_states
+from notify.stores.archive.letters.rows import OPEN
+from notify.stores.directory.suppressions import Suppression
+from notify.stores.ledger import LedgerEntry
 
 EXPIRED_IN_QUIET_HOURS: Final = "it expired while it was held for quiet hours"
 _REPLAY_STATES: Final = {SENT: "published", FAILED: "failed"}

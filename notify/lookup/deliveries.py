@@ -9,24 +9,24 @@ from datetime import datetime
 from operator import itemgetter
 from typing import Any
 
-from notify.archive import DeadLetterFilter, RecordFilter, RecordPage
-from notify.archive.records.search import cursor_before, cursor_time
 from notify.core.deadletter import DeadLetter
-from notify.core.endpoints import StoredEndpoint
+from notify.core.directory.endpoints import StoredEndpoint
 from notify.core.family import parent_id
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.status import SENT_STATES, StatusEvidence, derive_state
 from notify.core.outcomes import Reason
-from notify.core.pages import Page
-from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT
-from notify.core.status import SENT_STATES, StatusEvidence, derive_state
-from notify.core.times import read_time
-from notify.ledger import LedgerEntry
+from notify.core.storage.pages import Page
+from notify.core.time.times import read_time
+from notify.core.workflows.runs import EVENT
+from notify.formats.recipients import hash_recipient
 from notify.lookup.status import merged_attempts
-from notify.recipients import hash_recipient
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter, RecordFilter, RecordPage
+from notify.stores.archive.records.search import cursor_before, cursor_time
 from notify.stores.cancellations import not_cancelled
+from notify.stores.ledger import LedgerEntry
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

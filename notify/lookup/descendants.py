@@ -11,25 +11,25 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, assert_never
 
-from notify.archive import DeadLetterFilter
-from notify.archive.records import descendants as archived
-from notify.archive.records.descendants import StateCounts
-from notify.archive.records.rows import record_of_letter
 from notify.batches.cancelled_letters import letter_cancellations
-from notify.core.broadcasts import FanOutProgress
 from notify.core.family import digest_in_family, parent_id
 from notify.core.kinds import Kind
 from notify.core.labels import DIGEST_LABEL
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.lifecycle.status import FAILED_STATES
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, Result, State
-from notify.core.runs import PERSON, HistoryKind
-from notify.core.status import FAILED_STATES
+from notify.core.workflows.broadcasts import FanOutProgress
+from notify.core.workflows.runs import PERSON, HistoryKind
 from notify.lookup.broadcast_counts import count_not_started, current_results
 from notify.lookup.family import seconds_known
 from notify.lookup.run_outcome import concerning_failures, fan_out_remarks, needs_action
 from notify.lookup.story import UNRECORDED, Descendant, Descendants, Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.archive.records import descendants as archived
+from notify.stores.archive.records.descendants import StateCounts
+from notify.stores.archive.records.rows import record_of_letter
 from notify.stores.cancellations import items_in, not_cancelled
 
 MAX_ATTENTION: Final = 20

@@ -4,11 +4,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from notify.core.broadcasts import TOPIC
-from notify.core.suppression_causes import SuppressionCause
-from notify.core.tenant import TENANT_ID, Tenant
-from notify.core.times import utc
-from notify.recipients import channel_of
+from notify.core.directory.suppression_causes import SuppressionCause
+from notify.core.directory.tenant import TENANT_ID, Tenant
+from notify.core.time.times import utc
+from notify.core.workflows.broadcasts import TOPIC
+from notify.formats.recipients import channel_of
 from notify.stores import Stores
 
 MAX_MATCHES: Final = 20

@@ -8,10 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, assert_never
 
-from notify.archive.records.descendants import descendant_ids
-from notify.archive.records.digest_items import items_of
 from notify.config import Settings
-from notify.core.broadcasts import BroadcastOrigin
 from notify.core.family import (
     joined_digest,
     left_out_at,
@@ -22,19 +19,22 @@ from notify.core.family import (
     split_from,
     splits,
 )
-from notify.core.history import Cause, read_event
 from notify.core.kinds import Kind
 from notify.core.labels import BROADCAST_LABEL, DIGEST_LABEL
+from notify.core.lifecycle.record import State
 from notify.core.outcomes import Reason
-from notify.core.record import State
-from notify.core.runs import EVENT, HistoryKind
-from notify.ledger.cancellations import LABEL, tag
+from notify.core.workflows.broadcasts import BroadcastOrigin
+from notify.core.workflows.history import Cause, read_event
+from notify.core.workflows.runs import EVENT, HistoryKind
 from notify.lookup.provider_waits import provider_wait
 from notify.lookup.run_outcome import routed_headline, run_wait
 from notify.lookup.run_result import judge_story
 from notify.lookup.run_timeline import run_timeline
 from notify.lookup.story import Details, Reader, RunEvent, Story
 from notify.stores import Stores
+from notify.stores.archive.records.descendants import descendant_ids
+from notify.stores.archive.records.digest_items import items_of
+from notify.stores.ledger.cancellations import LABEL, tag
 
 ITEM: Final = "item"
 """The kind of the event that lists one item of a digest."""

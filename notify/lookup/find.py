@@ -8,20 +8,25 @@ from datetime import timedelta
 from itertools import islice
 from typing import Any, Final
 
-from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, has_phone_numbers, recipient_kind
+from notify.core.directory.person import Person, person_key
+from notify.core.fields.recipient_syntax import person_id_problem
 from notify.core.kinds import Kind
 from notify.core.labels import PERSON_LABEL, InternalLabels
+from notify.core.lifecycle.record import NotificationRecord
 from notify.core.notification import ID_PATTERN
-from notify.core.person import Person, person_key
-from notify.core.recipient_syntax import person_id_problem
-from notify.core.record import NotificationRecord
-from notify.core.runs import PERSON
-from notify.core.sequences import SequencePlan
-from notify.core.times import in_words
-from notify.directory.suppressions import Suppression
+from notify.core.time.times import in_words
+from notify.core.workflows.runs import PERSON
+from notify.core.workflows.sequences import SequencePlan
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
+from notify.formats.recipients import (
+    channel_of,
+    hash_recipient,
+    in_e164,
+    read_recipient,
+)
+from notify.formats.recipients.pasted import pasted_recipient
 from notify.lookup.agenda import Agenda, AgendaItem, read_agenda
 from notify.lookup.cancelled_rows import CurrentRecords
 from notify.lookup.directory_matches import DirectoryMatches, match_directory
@@ -34,15 +39,10 @@ from notify.lookup.short_ids import archived_with_prefix, look_up_prefixed
 from notify.lookup.status import look_up
 from notify.lookup.story import Story
 from notify.lookup.unclaimed import channels_of, has_unseen, held_for
-from notify.recipients import (
-    channel_of,
-    hash_recipient,
-    in_e164,
-    read_recipient,
-)
-from notify.recipients.pasted import pasted_recipient
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import RecordFilter, RecordPage, RecordStore
+from notify.stores.directory.suppressions import Suppression
 
 _MAX_PEOPLE: Final = 20
 _MAX_PASSED_OVER: Final = 500

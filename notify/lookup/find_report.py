@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from notify.config import Settings
 from notify.core.kinds import PARENT_KINDS
-from notify.core.receipts import AppliedReceipt
-from notify.core.record import NotificationRecord, State
-from notify.directory.suppressions import Suppression
+from notify.core.lifecycle.receipts import AppliedReceipt
+from notify.core.lifecycle.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable
+from notify.formats.recipients import mask
 from notify.lookup.agenda import AgendaItem, WaitingRun
 from notify.lookup.directory_matches import cause_facts
 from notify.lookup.find import Found, sequences_in
@@ -22,9 +22,9 @@ from notify.lookup.status import look_up_many
 from notify.lookup.status_report import explained_facts, summary_facts
 from notify.lookup.story import Story
 from notify.lookup.unclaimed import UNSEEN_TEXT
-from notify.recipients import mask
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.directory.suppressions import Suppression
 
 RECEIPT_COLUMNS: Final = ("receipt_at", "receipt_says")
 

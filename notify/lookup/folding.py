@@ -4,14 +4,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from notify.archive import RecordFilter, RecordStore
 from notify.core.family import departed_items, joined_digest, message_ids, parent_id
-from notify.core.history import Cause, passed_channels, read_history
 from notify.core.kinds import Kind
-from notify.core.record import NotificationRecord, State
-from notify.core.results import NOT_CONFIRMED
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.workflows.history import Cause, passed_channels, read_history
+from notify.core.workflows.results import NOT_CONFIRMED
 from notify.lookup.listing import ListedPage, list_notifications
 from notify.schedules.store import Schedules
+from notify.stores.archive import RecordFilter, RecordStore
 
 _MAX_READS: Final = 5
 

@@ -7,10 +7,10 @@ from datetime import datetime
 from typing import Final
 
 from notify.config import Settings
-from notify.core.record import State
-from notify.core.runs import left_its_digest
-from notify.core.status import DEAD_STATES
-from notify.core.times import in_words, utc
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import DEAD_STATES
+from notify.core.time.times import in_words, utc
+from notify.core.workflows.runs import left_its_digest
 from notify.lookup.story import Story
 
 _HEADLINES: Final = {

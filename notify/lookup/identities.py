@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from notify.core.channels import ADDRESS_CHANNELS, has_phone_numbers
-from notify.core.inbox import INBOX_CHANNEL
-from notify.core.person import Person
-from notify.recipients import hash_recipient, on_all_channels
+from notify.core.directory.person import Person
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.formats.recipients import hash_recipient, on_all_channels
 
 _CHANNELS: Final = (*ADDRESS_CHANNELS, "push", INBOX_CHANNEL)
 

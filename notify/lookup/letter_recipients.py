@@ -1,11 +1,11 @@
 """Reads the recipient by which dead letters are selected."""
 
-from notify.archive import DeadLetterFilter, RecordFilter
-from notify.core.person import person_key
-from notify.core.recipient_syntax import person_id_problem
+from notify.core.directory.person import person_key
+from notify.core.fields.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification, LedgerUnavailable
-from notify.recipients.pasted import looked_up_recipient, resembles_recipient
+from notify.formats.recipients.pasted import looked_up_recipient, resembles_recipient
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter, RecordFilter
 
 
 def letter_recipient(text: str, stores: Stores) -> str:

@@ -9,16 +9,16 @@ from datetime import datetime
 from functools import partial
 from typing import Final
 
-from notify.archive import RecordFilter, RecordStore
-from notify.core.pages import Page
-from notify.core.record import NotificationRecord, Result, State
-from notify.core.runs import PERSON
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.storage.pages import Page
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidInput
 from notify.lookup.cancelled_rows import CurrentRecords
 from notify.schedules.storage.entry import Entry
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.storage.upcoming import list_upcoming
 from notify.schedules.store import Schedules
+from notify.stores.archive import RecordFilter, RecordStore
 
 UNLISTED_STATES: Final = (State.QUEUED, State.SENDING)
 _IN_SCHEDULES: Final = "s"

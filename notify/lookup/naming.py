@@ -8,9 +8,9 @@ from typing import Any, assert_never
 
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import BROADCAST_LABEL, InternalLabels, without_labels
+from notify.core.lifecycle.record import NotificationRecord
 from notify.core.placeholders import address_of, url_in_words
-from notify.core.record import NotificationRecord
-from notify.recipients import mask
+from notify.formats.recipients import mask
 
 
 def addressee(kind: Kind, recipient: str | None, labels: Mapping[str, str] | None) -> str | None:

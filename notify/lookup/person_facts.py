@@ -4,8 +4,8 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.person import Person, Preference
-from notify.recipients import hash_recipient, mask
+from notify.core.directory.person import Person, Preference
+from notify.formats.recipients import hash_recipient, mask
 
 DEVICE_KEY_LENGTH: Final = 12
 

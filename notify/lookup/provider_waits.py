@@ -12,14 +12,14 @@ from notify.config.providers import CallbackProvider, EndpointProvider
 from notify.config.purposes import Purpose, has_purpose, without_accounts
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.record import State
-from notify.core.times import utc
+from notify.core.lifecycle.record import State
+from notify.core.time.times import utc
 from notify.intake.template_category import with_template_category
-from notify.limits import Limits, ProviderAccount, ProviderState
-from notify.limits.availability import Availability, status_of
-from notify.limits.provider_health import conditions_of, describe_streak
 from notify.lookup.story import Story
 from notify.stores import Stores
+from notify.stores.limits import Limits, ProviderAccount, ProviderState
+from notify.stores.limits.availability import Availability, status_of
+from notify.stores.limits.provider_health import conditions_of, describe_streak
 from notify.templates import Templates
 
 

@@ -6,11 +6,11 @@ from typing import Any, Final
 from notify.config import AnyProvider, Settings
 from notify.config.limits import Quota
 from notify.config.purposes import WITHOUT_PURPOSES, describe_lists
-from notify.core.times import utc
+from notify.core.time.times import utc
 from notify.errors import NotFound, UsageError
-from notify.limits import Limits, ProviderAccount, ProviderState
-from notify.limits.provider_health import ProviderCondition, conditions_of, describe_streak
 from notify.stores import Stores
+from notify.stores.limits import Limits, ProviderAccount, ProviderState
+from notify.stores.limits.provider_health import ProviderCondition, conditions_of, describe_streak
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
 
 REFUSING_NOTE: Final = "only new urgent notifications are still tried"

@@ -7,16 +7,16 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from notify.broker import topology
-from notify.broker.management import Management, QueueStatus
-from notify.broker.queues import count_queues
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
-from notify.core.times import utc
-from notify.directory.restore.watch import HOLD_REMEDY
+from notify.core.time.times import utc
 from notify.errors import BrokerUnavailable, LedgerUnavailable
-from notify.ledger import Ledger, LedgerHealth
 from notify.stores import Stores, provision
+from notify.stores.broker import topology
+from notify.stores.broker.management import Management, QueueStatus
+from notify.stores.broker.queues import count_queues
+from notify.stores.directory.loss_watch import HOLD_REMEDY
+from notify.stores.ledger import Ledger, LedgerHealth
 
 # Above this share of Redis's memory limit somebody should look.
 _MEMORY_ALARM: Final = 0.7

@@ -4,10 +4,10 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from notify.core.recipient_syntax import person_id_problem, trim
-from notify.core.runs import PERSON
+from notify.core.fields.recipient_syntax import person_id_problem, trim
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidInput, InvalidNotification
-from notify.recipients.pasted import (
+from notify.formats.recipients.pasted import (
     pasted_label,
     pasted_recipient,
     resembles_recipient,

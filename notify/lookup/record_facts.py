@@ -3,10 +3,10 @@
 from dataclasses import asdict
 from typing import Any
 
-from notify.core.conditions import without_conditions
 from notify.core.labels import InternalLabels
-from notify.core.record import NotificationRecord
-from notify.core.runs import without_quiet_waits
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.workflows.conditions import without_conditions
+from notify.core.workflows.runs import without_quiet_waits
 
 
 def record_facts(record: NotificationRecord) -> dict[str, Any]:

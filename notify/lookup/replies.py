@@ -9,16 +9,16 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from notify.archive import RecordFilter, RecordStore
 from notify.config import Settings
 from notify.core.channels import has_phone_numbers
 from notify.core.kinds import Kind
 from notify.core.labels import IN_REPLY_TO_LABEL, REPLY_FROM_LABEL, InternalLabels
-from notify.core.record import NotificationRecord, State
-from notify.core.status import PENDING_STATES, SENT_STATES
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.status import PENDING_STATES, SENT_STATES
 from notify.lookup.identities import Identities
 from notify.lookup.story import Story
 from notify.stores import Stores
+from notify.stores.archive import RecordFilter, RecordStore
 
 _IN_A_TIMELINE: Final = 50
 

@@ -5,14 +5,14 @@ from collections.abc import Iterable
 from itertools import chain
 from typing import Final
 
-from notify.archive.ids import latest_states
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.status import FAILED_STATES
 from notify.core.message import check_id
 from notify.core.notification import MAX_ID
-from notify.core.record import NotificationRecord, State
-from notify.core.status import FAILED_STATES
-from notify.core.times import micros
+from notify.core.time.times import micros
 from notify.errors import InvalidNotification
 from notify.stores import Stores
+from notify.stores.archive.ids import latest_states
 
 MAX_RESENDS: Final = 20
 

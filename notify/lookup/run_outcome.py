@@ -6,16 +6,16 @@ The state ``routed`` says only that the router is done with it.
 from collections.abc import Iterator
 from typing import Final
 
-from notify.core.history import ALWAYS
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.record import Result, State
-from notify.core.results import NOT_CONFIRMED
-from notify.core.runs import HistoryKind
-from notify.core.status import DEAD_STATES, FAILED_STATES, PENDING_STATES, SENT_STATES
-from notify.ledger.cancellations import APPLICATION, ID, LABEL
+from notify.core.lifecycle.record import Result, State
+from notify.core.lifecycle.status import DEAD_STATES, FAILED_STATES, PENDING_STATES, SENT_STATES
+from notify.core.workflows.history import ALWAYS
+from notify.core.workflows.results import NOT_CONFIRMED
+from notify.core.workflows.runs import HistoryKind
 from notify.lookup.story import UNRECORDED, RunEvent, Story
 from notify.lookup.waits import Wait, WaitReason
+from notify.stores.ledger.cancellations import APPLICATION, ID, LABEL
 
 _PUBLISHED: Final = {
     Kind.BROADCAST: "all its runs were published",

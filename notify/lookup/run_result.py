@@ -1,11 +1,20 @@
-"""Judges a run or a digest by the present status of its family, with ``core.results``. Pure."""
+"""Judges a run or a digest by the present status of its family. Pure.
+
+The rules are in ``core.workflows.results``.
+"""
 
 from datetime import datetime
 
-from notify.core.history import read_history
 from notify.core.labels import InternalLabels
-from notify.core.record import Result, State
-from notify.core.results import Judgment, MemberStatus, RunFacts, judge_run, without_record
+from notify.core.lifecycle.record import Result, State
+from notify.core.workflows.history import read_history
+from notify.core.workflows.results import (
+    Judgment,
+    MemberStatus,
+    RunFacts,
+    judge_run,
+    without_record,
+)
 from notify.lookup.story import Story
 
 

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from notify.config.languages import find_locale
-from notify.core.history import STEP_ENDINGS, Cause, HistoryEvent, read_history
-from notify.core.record import State
-from notify.core.runs import HistoryKind
-from notify.core.status import DEAD_STATES, SENT_STATES
-from notify.core.times import read_time
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import DEAD_STATES, SENT_STATES
+from notify.core.time.times import read_time
+from notify.core.workflows.history import STEP_ENDINGS, Cause, HistoryEvent, read_history
+from notify.core.workflows.runs import HistoryKind
 from notify.lookup.story import RunEvent, Story
 from notify.stores import Stores
 

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from notify.core.record import State
-from notify.core.second_tries import SECOND
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.second_tries import SECOND
 from notify.lookup.story import Story
 
 

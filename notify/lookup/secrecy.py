@@ -3,20 +3,20 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from notify.archive.search import SecretLetters
 from notify.config import Settings
 from notify.config.content import ContentSettings, Exclusion
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.deadletter import DeadLetter
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.kinds import Kind
 from notify.core.labels import SUBMISSION_LABEL, InternalLabels
+from notify.core.lifecycle.record import NotificationRecord
 from notify.core.notification import Notification
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.record import NotificationRecord
 from notify.errors import InvalidNotification
 from notify.lookup.story import Story
 from notify.providers.template_choice import is_code
 from notify.stores import Stores
+from notify.stores.archive.letters.search import SecretLetters
 from notify.templates.directory import is_marked_secret
 
 _CHOOSE_A_TEMPLATE: Final = ("body", *PROVIDER_TEMPLATE_FIELDS)

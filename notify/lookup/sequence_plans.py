@@ -5,7 +5,7 @@ from typing import Final
 
 from notify.core.labels import InternalLabels
 from notify.core.notification import ID_PATTERN
-from notify.core.sequences import SequencePlan, sequence_key
+from notify.core.workflows.sequences import SequencePlan, sequence_key
 from notify.lookup.short_ids import with_prefixes
 from notify.stores import Stores
 

@@ -6,27 +6,27 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any
 
-from notify.archive.changes import current_states
 from notify.config import Settings
-from notify.core.changes import SEQUENCES
-from notify.core.clock import site_now
+from notify.core.directory.changes import SEQUENCES
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.lifecycle.status import PENDING_STATES
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, Result, State
-from notify.core.runs import PERSON
-from notify.core.sequences import (
+from notify.core.time.clock import site_now
+from notify.core.workflows.runs import PERSON
+from notify.core.workflows.sequences import (
     PlannedStep,
     SequenceEnding,
     SequencePlan,
     SequenceState,
     sequence_key,
 )
-from notify.core.status import PENDING_STATES
 from notify.errors import LedgerUnavailable, NotFound
 from notify.intake.sequences.starting import completable_until
-from notify.ledger.cancellations import ID
 from notify.lookup.states import look_up_states
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive.changes import current_states
+from notify.stores.ledger.cancellations import ID
 from notify.stores.sequences import read_plan
 
 ReadRecords = Callable[[Collection[str]], Iterable[NotificationRecord]]

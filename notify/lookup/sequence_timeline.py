@@ -5,14 +5,14 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from notify.core.lifecycle.record import Result, State
 from notify.core.outcomes import Reason
-from notify.core.record import Result, State
-from notify.core.sequences import (
+from notify.core.time.times import utc
+from notify.core.workflows.sequences import (
     PlannedStep,
     SequenceEnding,
     SequencePlan,
 )
-from notify.core.times import utc
 from notify.lookup.sequence_status import (
     SequenceStatus,
     StepReason,

@@ -1,13 +1,13 @@
 """Finds ``shop:order-7`` by ``order-7``: the HTTP API prefixes ids with the application's name."""
 
-from notify.archive.ids import prefixed_ids
 from notify.core.notification import ID_PATTERN
 from notify.errors import UsageError
+from notify.formats.recipients.pasted import unwrapped
 from notify.lookup.status import look_up
 from notify.lookup.story import Story
-from notify.recipients.pasted import unwrapped
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive.ids import prefixed_ids
 
 
 def read_id(text: str, stores: Stores) -> str:

@@ -4,19 +4,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from notify.archive import ArchivedLetter
-from notify.archive.columns import clean
-from notify.core.callbacks import CallbackEvent
+from notify.core.lifecycle.callbacks import CallbackEvent
+from notify.core.lifecycle.receipts import AppliedReceipt
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.lifecycle.status import StatusEvidence
 from notify.core.outcomes import Reason
-from notify.core.receipts import AppliedReceipt
-from notify.core.record import NotificationRecord
-from notify.core.status import StatusEvidence
-from notify.ledger import LedgerEntry
-from notify.ledger.admissions import Admission
-from notify.ledger.throttled import WaitNote
 from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import ArchivedLetter
+from notify.stores.archive.columns import clean
+from notify.stores.ledger import LedgerEntry
+from notify.stores.ledger.admissions import Admission
+from notify.stores.ledger.throttled import WaitNote
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

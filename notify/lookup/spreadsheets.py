@@ -3,9 +3,9 @@
 import re
 from typing import Any, Final
 
-from notify.core.recipient_syntax import trim
-from notify.tables import NULLS, spreadsheet_damage
-from notify.telemetry.logs import legible
+from notify.core.fields.recipient_syntax import trim
+from notify.formats.tables import NULLS, spreadsheet_damage
+from notify.runtime.telemetry.logs import legible
 
 # The characters that start a formula, full-width forms included, wherever a cell may begin: at the
 # start, and after anything that some program takes for a separator.

@@ -8,18 +8,18 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from functools import cached_property
 
-from notify.broker.management import Management, QueueStatus
-from notify.broker.topology import work_queue
 from notify.core.kinds import Kind
-from notify.core.record import Result, State
-from notify.core.status import PENDING_STATES
-from notify.directory.restore.watch import HOLD_REMEDY, RestoreState
+from notify.core.lifecycle.record import Result, State
+from notify.core.lifecycle.status import PENDING_STATES
 from notify.errors import ConfigError, InvalidNotification, ManagementUnavailable
 from notify.lookup.provider_waits import channel_wait
 from notify.lookup.queues import DOWN_REMEDY
 from notify.lookup.story import Advice, Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.broker.management import Management, QueueStatus
+from notify.stores.broker.topology import work_queue
+from notify.stores.directory.loss_watch import HOLD_REMEDY, RestoreState
 
 
 class Standstills:

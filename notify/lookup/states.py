@@ -6,21 +6,21 @@ from datetime import datetime
 from functools import partial
 from typing import Any, NamedTuple
 
-from notify.archive import ArchivedLetter
-from notify.core.conditions import without_conditions
-from notify.core.record import NotificationRecord, State
-from notify.core.runs import PERSON
-from notify.core.status import PENDING_STATES, StatusEvidence, derive_state
-from notify.ledger import Cancellation, Ledger, LedgerEntry
-from notify.ledger.admissions import Admission
-from notify.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag
-from notify.ledger.digests import Membership
-from notify.ledger.throttled import WaitNote
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.status import PENDING_STATES, StatusEvidence, derive_state
+from notify.core.workflows.conditions import without_conditions
+from notify.core.workflows.runs import PERSON
+from notify.formats.recipients import mask
 from notify.lookup.story import Details
-from notify.recipients import mask
 from notify.schedules.ending import accepted_as, schedule_selectors
 from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
+from notify.stores.archive import ArchivedLetter
+from notify.stores.ledger import Cancellation, Ledger, LedgerEntry
+from notify.stores.ledger.admissions import Admission
+from notify.stores.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag
+from notify.stores.ledger.digests import Membership
+from notify.stores.ledger.throttled import WaitNote
 
 
 class KnownFacts(NamedTuple):

@@ -6,14 +6,12 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
-from notify.archive import ArchivedLetter
 from notify.batches.old_letters import was_never_queued
 from notify.config.destinations import sandbox_names
 from notify.core.family import message_ids
 from notify.core.kinds import PARENT_KINDS, Kind, kind_from_labels
-from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON
-from notify.core.status import (
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.status import (
     DEAD_STATES,
     PENDING_STATES,
     SENT_STATES,
@@ -21,10 +19,7 @@ from notify.core.status import (
     derive_state,
     may_have_arrived,
 )
-from notify.ledger import Cancellation, LedgerEntry
-from notify.ledger.admissions import Admission
-from notify.ledger.cancellations import AcceptedAs, tag
-from notify.ledger.digests import Digest, Membership
+from notify.core.workflows.runs import EVENT, PERSON
 from notify.lookup.dead_letters import examine_letter, explain_attempts
 from notify.lookup.descendants import with_descendants
 from notify.lookup.family import digest_items, kind_of_routed, with_children
@@ -51,7 +46,12 @@ from notify.schedules.storage.entry_store import chunks
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import ArchivedLetter
 from notify.stores.cancellations import Candidate, covering_each
+from notify.stores.ledger import Cancellation, LedgerEntry
+from notify.stores.ledger.admissions import Admission
+from notify.stores.ledger.cancellations import AcceptedAs, tag
+from notify.stores.ledger.digests import Digest, Membership
 from notify.workflows.digest_runs import digest_labels
 
 

@@ -5,9 +5,8 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from notify.broker.topology import ARCHIVER_QUEUES
 from notify.core.labels import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, without_labels
-from notify.core.receipts import AppliedReceipt
+from notify.core.lifecycle.receipts import AppliedReceipt
 from notify.errors import Unavailable
 from notify.lookup.advice import advise, needs_attention
 from notify.lookup.causes import cause_text
@@ -19,6 +18,7 @@ from notify.lookup.run_outcome import failures
 from notify.lookup.story import CopyStatus, Descendant, Story
 from notify.lookup.timeline import join_lines, timeline, timeline_lines
 from notify.stores import Stores
+from notify.stores.broker.topology import ARCHIVER_QUEUES
 
 QueueFacts = Sequence[Mapping[str, Any]] | None
 

@@ -5,35 +5,40 @@ from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
 from typing import Any, Final
 
-from notify.archive.letters import OPEN
-from notify.core.broadcasts import FanOutProgress
-from notify.core.callbacks import CallbackEvent
 from notify.core.copies import COPIES_SENT, SEPARATE, SOME_COPIES_SENT, CopyRecord, separate_id
 from notify.core.family import parent_id
-from notify.core.history import Cause, read_event
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import InternalLabels
-from notify.core.outcomes import Reason
-from notify.core.receipts import AppliedReceipt, DeliveryReceipt
-from notify.core.record import NotificationRecord, Result, State
-from notify.core.results import Judgment
-from notify.core.runs import HistoryKind
-from notify.core.sandbox import went_to_sandbox
-from notify.core.second_tries import (
+from notify.core.lifecycle.callbacks import CallbackEvent
+from notify.core.lifecycle.receipts import AppliedReceipt, DeliveryReceipt
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.lifecycle.sandbox import went_to_sandbox
+from notify.core.lifecycle.second_tries import (
     FIRST,
     Generation,
     awaits_second_try,
     has_unsent_try,
     is_second_try,
 )
-from notify.core.settlement import settle_copy
-from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS, PENDING_STATES
-from notify.ledger import Cancellation, LedgerEntry
-from notify.ledger.admissions import Admission
-from notify.ledger.digests import Membership
-from notify.ledger.throttled import WaitNote
+from notify.core.lifecycle.settlement import settle_copy
+from notify.core.lifecycle.status import (
+    DEAD_STATES,
+    FAILED_STATES,
+    INTENDED_REASONS,
+    PENDING_STATES,
+)
+from notify.core.outcomes import Reason
+from notify.core.workflows.broadcasts import FanOutProgress
+from notify.core.workflows.history import Cause, read_event
+from notify.core.workflows.results import Judgment
+from notify.core.workflows.runs import HistoryKind
 from notify.lookup.causes import explain_for
 from notify.lookup.waits import Wait, WaitReason
+from notify.stores.archive.letters.rows import OPEN
+from notify.stores.ledger import Cancellation, LedgerEntry
+from notify.stores.ledger.admissions import Admission
+from notify.stores.ledger.digests import Membership
+from notify.stores.ledger.throttled import WaitNote
 
 UNRECORDED: Final = "unrecorded"
 """Stands for the state of a descendant whose record was purged, or is not kept."""

@@ -9,17 +9,17 @@ from datetime import datetime
 from heapq import merge
 from typing import Any, Final, Literal
 
-from notify.core.callbacks import RESULT_EVENTS
 from notify.core.copies import SEPARATE
 from notify.core.family import parent_kind
 from notify.core.kinds import PARENT_KINDS
+from notify.core.lifecycle.callbacks import RESULT_EVENTS
+from notify.core.lifecycle.receipts import CLICKED, ReceiptState
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.second_tries import SECOND
+from notify.core.lifecycle.status import DEAD_STATES
 from notify.core.outcomes import Reason
-from notify.core.receipts import CLICKED, ReceiptState
-from notify.core.record import State
-from notify.core.runs import EVENT, ROUTER, HistoryKind, left_its_digest
-from notify.core.second_tries import SECOND
-from notify.core.status import DEAD_STATES
-from notify.core.times import read_time, utc
+from notify.core.time.times import read_time, utc
+from notify.core.workflows.runs import EVENT, ROUTER, HistoryKind, left_its_digest
 from notify.lookup.replies import ReplyList
 from notify.lookup.story import RunEvent, Story
 from notify.lookup.waits import WaitReason

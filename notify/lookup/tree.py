@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from notify.core.kinds import Kind
-from notify.core.record import Result, State
-from notify.core.status import FAILED_STATES, PENDING_STATES
+from notify.core.lifecycle.record import Result, State
+from notify.core.lifecycle.status import FAILED_STATES, PENDING_STATES
 from notify.lookup.family import ITEM
 from notify.lookup.status import look_up
 from notify.lookup.story import Details, Story

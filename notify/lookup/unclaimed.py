@@ -4,13 +4,13 @@ from collections.abc import Collection
 from itertools import chain, islice
 from typing import Final
 
-from notify.broker.topology import work_queue
-from notify.core.runs import PERSON
+from notify.core.workflows.runs import PERSON
 from notify.lookup.identities import Identities
 from notify.lookup.status import look_up
 from notify.lookup.story import Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.broker.topology import work_queue
 
 UNSEEN_TEXT: Final = (
     "Queues hold messages that this search cannot see yet. Search again later, or by id."

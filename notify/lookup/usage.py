@@ -6,15 +6,15 @@ from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final, Literal, get_args
 
-from notify.archive.records.usage import UsageSum, read_usage, uncounted_since
-from notify.archive.records.usage_gaps import Gap, read_gaps
 from notify.core.channels import has_segments
-from notify.core.months import USAGE_MONTHS, Month
-from notify.core.times import instant, utc
+from notify.core.time.months import USAGE_MONTHS, Month
+from notify.core.time.times import instant, utc
 from notify.errors import InvalidInput, LedgerUnavailable
+from notify.formats.recipients.routes import country_code
 from notify.lookup.spreadsheets import id_cell
-from notify.recipients.routes import country_code
 from notify.stores import Stores
+from notify.stores.archive.records.usage import UsageSum, read_usage, uncounted_since
+from notify.stores.archive.records.usage_gaps import Gap, read_gaps
 
 Dimension = Literal["day", "application", "tenant", "provider", "country"]
 DIMENSIONS: Final[tuple[Dimension, ...]] = get_args(Dimension)

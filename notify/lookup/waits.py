@@ -7,15 +7,15 @@ from enum import StrEnum
 from typing import Any, Final
 
 from notify.core.channels import channel_title
-from notify.core.history import Cause, read_event
 from notify.core.kinds import WORKFLOW_KINDS
-from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON, HistoryKind
-from notify.core.times import read_time, utc
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.time.times import read_time, utc
+from notify.core.workflows.history import Cause, read_event
+from notify.core.workflows.runs import EVENT, PERSON, HistoryKind
 from notify.errors import LedgerUnavailable
-from notify.ledger import LedgerEntry
-from notify.ledger.runs import FixedStep
 from notify.stores import Stores
+from notify.stores.ledger import LedgerEntry
+from notify.stores.ledger.runs import FixedStep
 
 
 class WaitReason(StrEnum):

@@ -7,7 +7,6 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from notify.archive import migrations
 from notify.batches.store import BatchStore
 from notify.config import Settings
 from notify.config.api_keys import KEYS_FILE, ApiKey, new_token, token_hash
@@ -15,6 +14,7 @@ from notify.config.editing import set_table
 from notify.config.platform import sqlite_file
 from notify.config.types import describe_error
 from notify.errors import NotFound, UsageError
+from notify.stores.archive import migrations
 
 
 def check_name_is_free(settings: Settings, name: str) -> None:

@@ -5,13 +5,13 @@ Functions raise ``Unavailable`` unless both Redis and the archive answer.
 
 from collections.abc import Collection, Mapping
 
-from notify.archive.changes import histories, is_new
 from notify.archiver.changes import ChangeKeeper
 from notify.archiver.wrong_archive import require_site_archive
-from notify.core.changes import Change, suppression_subject
-from notify.recipients import hash_recipient
-from notify.recipients.pasted import looked_up_recipient
+from notify.core.directory.changes import Change, suppression_subject
+from notify.formats.recipients import hash_recipient
+from notify.formats.recipients.pasted import looked_up_recipient
 from notify.stores import Stores
+from notify.stores.archive.changes import histories, is_new
 
 
 def listed_recipient(stores: Stores, channel: str, text: str, *, ever: bool = False) -> str:

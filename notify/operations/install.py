@@ -10,13 +10,13 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-from notify.archive import migrations
-from notify.archive.database import Database, translated
-from notify.broker.queues import reach
 from notify.config import Settings, load_settings
 from notify.errors import NotifyError
 from notify.operations.rotation_check import rotation_problems
 from notify.stores import Stores
+from notify.stores.archive import migrations
+from notify.stores.archive.database import Database, translated
+from notify.stores.broker.queues import reach
 
 
 def back_up(archive: Database) -> None:

@@ -5,11 +5,11 @@ from contextlib import closing
 
 from notify.archiver.mover import move_waiting
 from notify.archiver.wrong_archive import require_site_archive
-from notify.broker.management import Management
-from notify.broker.queues import count_queues
 from notify.errors import UsageError
-from notify.ledger.moving import LedgerMove
 from notify.stores import Stores, provision
+from notify.stores.broker.management import Management
+from notify.stores.broker.queues import count_queues
+from notify.stores.ledger.moving import LedgerMove
 
 
 def prepare_move(stores: Stores, on_copied: Callable[[int], None] = lambda _: None) -> LedgerMove:

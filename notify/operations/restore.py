@@ -6,13 +6,13 @@ Functions raise ``Unavailable`` unless both Redis and the archive answer.
 from collections.abc import Iterator
 from itertools import chain
 
-from notify.archive.changes import current_states, has_others, last_change
-from notify.archive.meta import meta_rows
 from notify.archiver.changes import ChangeKeeper, copy_subjects
 from notify.archiver.wrong_archive import require_site_archive
-from notify.directory.restore.archive_identity import is_another_archive
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
+from notify.stores.archive.changes import current_states, has_others, last_change
+from notify.stores.archive.meta import meta_rows
+from notify.stores.losses.archive_identity import is_another_archive
 
 
 def needs_restore(stores: Stores) -> bool:

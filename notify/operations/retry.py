@@ -11,14 +11,14 @@ from dataclasses import replace
 from itertools import islice, starmap
 from typing import Final
 
-from notify.broker import Outgoing, Publisher
-from notify.broker.connection import connect
-from notify.broker.queues import count_queues
-from notify.broker.topology import RETURN_EXCHANGE
 from notify.config import Settings
 from notify.core.message import ATTEMPT, RATE_LIMITED, Message, header_count
 from notify.errors import UsageError
 from notify.lookup.queues import delay_queues
+from notify.stores.broker import Outgoing, Publisher
+from notify.stores.broker.connection import connect
+from notify.stores.broker.queues import count_queues
+from notify.stores.broker.topology import RETURN_EXCHANGE
 
 # So many messages may be unconfirmed at a time.
 _WINDOW: Final = 100

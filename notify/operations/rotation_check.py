@@ -4,14 +4,14 @@ from collections.abc import Iterable
 from contextlib import closing
 from pathlib import Path
 
-from notify.archive.database import Database
-from notify.broker.management import Management
-from notify.broker.queues import reach
 from notify.config import Settings
 from notify.config.file_values import files_of
 from notify.config.secrets import credentials_of
 from notify.providers import build_provider
 from notify.stores import Stores
+from notify.stores.archive.database import Database
+from notify.stores.broker.management import Management
+from notify.stores.broker.queues import reach
 
 
 def rotation_problems(settings: Settings, changed: Iterable[str]) -> list[str]:

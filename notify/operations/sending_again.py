@@ -8,33 +8,33 @@ go to a corrected recipient. Functions raise ``Unavailable``.
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from notify.archive.ids import latest_states
 from notify.batches.replay_rules import ReplayEdits
 from notify.client import SendingClient
-from notify.core import mime
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.clock import site_now
-from notify.core.conditions import without_fallback
+from notify.core.directory.person import person_key
 from notify.core.family import ancestor_ids, digest_in_family
-from notify.core.inbox import INBOX_CHANNEL
+from notify.core.fields import mime
 from notify.core.kinds import Kind
 from notify.core.labels import RESEND_LABEL, InternalLabels, LabelRule, labels_with, without_labels
+from notify.core.lifecycle.record import NotificationRecord
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
-from notify.core.person import person_key
-from notify.core.record import NotificationRecord
-from notify.core.times import utc
+from notify.core.time.clock import site_now
+from notify.core.time.times import utc
+from notify.core.workflows.conditions import without_fallback
+from notify.core.workflows.inbox import INBOX_CHANNEL
 from notify.delivery.forecast import forecasts
 from notify.errors import ConfigError, InvalidNotification, UsageError
+from notify.formats.recipients.addressees import for_recipient_only
 from notify.intake import prepare
 from notify.lookup.content import SentContent
 from notify.lookup.resends import MAX_RESENDS, resend_ids
 from notify.lookup.secrecy import is_secret
 from notify.operations.cancelling.digest_item import carries_cancelled_item
-from notify.recipients.addressees import for_recipient_only
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive.ids import latest_states
 from notify.stores.cancellations import not_cancelled
 
 _READDRESSED: Final = "its schedule now has another recipient"

@@ -17,8 +17,8 @@ from notify.config.sequences import (
     sequence_path,
 )
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
-from notify.core.person import TO_FIELDS
-from notify.core.runs import PERSON
+from notify.core.directory.person import TO_FIELDS
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.runs import require_workflow
 from notify.operations.people.preferences import categories_with_defaults

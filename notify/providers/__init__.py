@@ -29,7 +29,7 @@ from notify.config.providers import (
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted
 from notify.errors import ConfigError, InvalidInput
-from notify.recipients.addressees import for_recipient_only
+from notify.formats.recipients.addressees import for_recipient_only
 
 __all__ = ["Provider", "build_provider", "for_own_class"]
 
@@ -38,7 +38,7 @@ class Provider(Protocol):
     """One account at one provider. Used by many threads at once.
 
     A worker calls ``send`` in a thread, so it may block. Only a provider that follows the rules of
-    ``notify.loop`` and sets ``parks_on_loop`` is called on the event loop.
+    ``notify.runtime.loop`` and sets ``parks_on_loop`` is called on the event loop.
     """
 
     @property

@@ -7,7 +7,7 @@ from notify.config.accounts import bind, unusable
 from notify.config.encryption import EncryptionSettings
 from notify.config.providers import ProfileProvider
 from notify.config.receipts import ReceiptAddress
-from notify.core.accounts import AccountValues, StoredAccount
+from notify.core.directory.accounts import AccountValues, StoredAccount
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, FaultScope, Reason, TemporaryFailure
 from notify.errors import ConfigError

@@ -7,8 +7,8 @@ from notify.config.email_placeholders import is_mistyped, least_request_bytes
 from notify.config.profiles import shipped, shipped_names
 from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.senders import allows_sender
-from notify.core.devices import Device
-from notify.core.email_features import features_of
+from notify.core.fields.devices import Device
+from notify.core.fields.email_features import features_of
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend
 from notify.providers.template_choice import template_for

@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 from notify.config import Settings
 from notify.config.profiles import ResponseSpec
 from notify.config.providers import ProfileProvider
-from notify.core.history import Cause
 from notify.core.outcomes import Reason
-from notify.core.runs import PERSON
+from notify.core.workflows.history import Cause
+from notify.core.workflows.runs import PERSON
 
 _ENHANCED: Final = re.compile(r"(?<![0-9.])[245]\.[0-9]{1,3}\.[0-9]{1,3}(?![0-9.])")
 

@@ -15,15 +15,15 @@ from functools import cache
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, quote_plus, unquote, urlsplit
 
-from notify.core import mime
-from notify.core.devices import Device
-from notify.core.email_fields import Mailbox
+from notify.core.fields import mime
+from notify.core.fields.devices import Device
+from notify.core.fields.email_fields import Mailbox
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
-from notify.mail.content import content_of
-from notify.mail.parts import header_reader
-from notify.recipients import all_forms, canonical
-from notify.recipients.addressees import ADDRESSEE_HEADERS, mailboxes_in
+from notify.formats.mail.content import content_of
+from notify.formats.mail.parts import header_reader
+from notify.formats.recipients import all_forms, canonical
+from notify.formats.recipients.addressees import ADDRESSEE_HEADERS, mailboxes_in
 
 _MAX_INPUT: Final = 2000
 MAX_EXCERPT: Final = 300

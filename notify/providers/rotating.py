@@ -21,10 +21,10 @@ from notify.core.outcomes import (
     drop_tracebacks,
 )
 from notify.errors import ConfigError
-from notify.loop import Lock, in_thread, on_loop
 from notify.providers import Provider, build_provider
-from notify.telemetry.logs import recurring, safe_traceback
-from notify.telemetry.rotation import Rotating, log_unusable
+from notify.runtime.loop import Lock, in_thread, on_loop
+from notify.runtime.telemetry.logs import recurring, safe_traceback
+from notify.runtime.telemetry.rotation import Rotating, log_unusable
 
 log = logging.getLogger(__name__)
 

@@ -6,14 +6,14 @@ from typing import TypeVar
 from notify.config.destinations import without_standby_sandboxes
 from notify.config.providers import AnyProvider, CallbackProvider, EndpointProvider
 from notify.config.purposes import Purpose, describe_lists, has_purpose, without_accounts
-from notify.core.accounts import StoredAccount
 from notify.core.channels import NULL_RECIPIENTS
-from notify.core.devices import Device
+from notify.core.directory.accounts import StoredAccount
+from notify.core.directory.tenant import Tenant
+from notify.core.fields.devices import Device
 from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.core.outcomes import no_provider_can_send
-from notify.core.tenant import Tenant
 from notify.providers.capabilities import cannot_send, refuses_length
 
 _Settings = TypeVar("_Settings", bound=AnyProvider)

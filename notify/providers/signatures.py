@@ -14,9 +14,9 @@ from hashlib import sha256
 from typing import Final
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
-from notify.core.devices import Device
-from notify.core.exact_json import compact_json, parse_json
+from notify.core.fields.devices import Device
 from notify.core.outcomes import PermanentFailure, Reason
+from notify.core.text.exact_json import compact_json, parse_json
 from notify.providers.http.client import Request
 
 

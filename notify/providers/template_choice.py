@@ -9,9 +9,9 @@ from typing import Any
 from notify.config.languages import matches
 from notify.config.provider_templates import LimitedPart, TemplateAlias, TemplateSpec
 from notify.config.providers import AnyProvider, ProfileProvider
+from notify.core.fields.provider_templates import is_numbered
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, Reason
-from notify.core.provider_templates import is_numbered
 
 FREE_TEXT = {"message_type": "text", "free_text": True}
 """The values of those placeholders for a message that has no template."""

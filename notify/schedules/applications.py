@@ -7,12 +7,11 @@ from pydantic import ValidationError
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
-from notify.core.clock import site_now
-from notify.core.pages import Page
+from notify.core.storage.pages import Page
+from notify.core.time.clock import site_now
 from notify.errors import InvalidInput, InvalidNotification, InvalidSchedule, NotAllowed
 from notify.intake import SendRequest
 from notify.intake.permissions import authorize, authorize_sender
-from notify.ledger.cancellations import APPLICATION
 from notify.schedules.names import application_of, own_name, stored_name
 from notify.schedules.publishing import prepare_accepted
 from notify.schedules.recurrence import Recurrence
@@ -27,6 +26,7 @@ from notify.schedules.storage.entry import Entry, Position, new_entry
 from notify.schedules.storage.entry_store import CHUNK
 from notify.schedules.storage.recipient_index import application_key
 from notify.schedules.store import Schedules
+from notify.stores.ledger.cancellations import APPLICATION
 from notify.templates import Templates
 
 _SHORTEST_INTERVAL: Final = 60

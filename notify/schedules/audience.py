@@ -33,9 +33,9 @@ from notify.batches.store import BatchStore
 from notify.client import InternalClient
 from notify.config import Settings
 from notify.config.folders import private_file
-from notify.core.email_fields import EMAIL_FIELDS
-from notify.core.exact_json import json_writer
+from notify.core.fields.email_fields import EMAIL_FIELDS
 from notify.core.notification import Notification
+from notify.core.text.exact_json import json_writer
 from notify.errors import InvalidInput, InvalidNotification, NotifyError
 from notify.schedules.old_snapshots import needs_no_fingerprint
 from notify.schedules.schedule import (

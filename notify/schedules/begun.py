@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from typing import Any, Final, Self
 
 from notify.config.cron import first_instant
-from notify.core.local_time import ALL_ZONES, FIRST_ZONE
+from notify.core.time.local_time import ALL_ZONES, FIRST_ZONE
 from notify.schedules.recurrence import TICK, Recurrence
 from notify.schedules.schedule import Schedule
 

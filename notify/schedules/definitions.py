@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from notify.core.message import check_id
-from notify.core.times import EPOCH
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
+from notify.core.time.times import EPOCH
 from notify.errors import InvalidInput, NotifyError
 from notify.schedules.files import Difference
 from notify.schedules.schedule import Schedule, read_schedule

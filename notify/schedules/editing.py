@@ -8,7 +8,7 @@ from typing import Final
 
 from notify.config.cron import first_instant
 from notify.config.zone_rules import offset_at
-from notify.core.local_time import ALL_ZONES
+from notify.core.time.local_time import ALL_ZONES
 from notify.schedules.begun import after_begun, is_daily, replacements, with_stops
 from notify.schedules.failed.giving_up import after_passing
 from notify.schedules.planning import MOST_COUNTED, MOST_EXAMINED, Backlog

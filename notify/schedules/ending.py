@@ -12,14 +12,14 @@ from typing import Any, Final
 
 from notify.core.outcomes import Reason
 from notify.errors import ShardUnavailable
-from notify.ledger import Cancellation
-from notify.ledger.cancellations import ID, SCHEDULE, AcceptedAs, selectors
-from notify.redis_client.connection import Command
 from notify.schedules.failed.letters import unqueued
 from notify.schedules.schedule import Schedule, firing_labels
 from notify.schedules.storage.entry import Entry
 from notify.schedules.storage.entry_store import EntryStore, chunks
 from notify.schedules.storage.recipient_index import recipient_key
+from notify.stores.ledger import Cancellation
+from notify.stores.ledger.cancellations import ID, SCHEDULE, AcceptedAs, selectors
+from notify.stores.redis.connection import Command
 
 _WAIT_FOR_SHARD: Final = 10.0
 

@@ -23,17 +23,17 @@ from typing import Any, BinaryIO, Final
 from notify.config import Settings, state_directory
 from notify.config.platform import in_container
 from notify.config.toml_files import misnamed_files, read_toml
-from notify.core.exact_json import readable_json
-from notify.core.runs import PERSON
-from notify.core.times import EPOCH, micros, read_time
-from notify.core.untrusted_json import read_json
+from notify.core.text.exact_json import readable_json
+from notify.core.text.untrusted_json import read_json
+from notify.core.time.times import EPOCH, micros, read_time
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
-from notify.redis_client.connection import translated
 from notify.schedules.names import application_of
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.storage.entry import Entry, PackedEntries, Position
 from notify.schedules.storage.entry_store import chunks
 from notify.schedules.store import Schedules
+from notify.stores.redis.connection import translated
 from notify.templates import Templates
 from notify.templates.packing import unpack
 

@@ -7,15 +7,15 @@ ledger's record is deleted last, so an interrupted repeat can be repeated.
 from datetime import datetime
 from typing import Final
 
-from notify.core.clock import site_now
-from notify.core.logged_send_at import RequestIdentity, lost_send_time
-from notify.core.times import read_time
+from notify.core.lifecycle.logged_send_at import RequestIdentity, lost_send_time
+from notify.core.time.clock import site_now
+from notify.core.time.times import read_time
 from notify.errors import IdReused
-from notify.ledger import LedgerEntry
 from notify.schedules.ending import without_cancelled
 from notify.schedules.schedule import Misfire, Schedule
 from notify.schedules.storage.entry import Position, new_entry
 from notify.schedules.storage.entry_store import EntryStore
+from notify.stores.ledger import LedgerEntry
 
 IN_USE: Final = "id: is in use, for another time or with other content"
 WAS_CANCELLED: Final = "id: was cancelled, and stays used; take another"

@@ -8,14 +8,14 @@ from dataclasses import dataclass, replace
 from datetime import date, datetime
 from typing import Final
 
-from notify.core.clock import site_now
-from notify.core.runs import PERSON
-from notify.directory.suppressions import Suppression, SuppressionList
+from notify.core.time.clock import site_now
+from notify.core.workflows.runs import PERSON
 from notify.errors import NotifyError
-from notify.ledger.cancellations import AcceptedAs, selectors
 from notify.schedules.schedule import firing_labels, notification, occurrence_id
 from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
+from notify.stores.directory.suppressions import Suppression, SuppressionList
+from notify.stores.ledger.cancellations import AcceptedAs, selectors
 
 # An hourly schedule has 26.
 MOST_BEGUN: Final = 30

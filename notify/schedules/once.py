@@ -15,7 +15,7 @@ from pydantic_core import from_json
 from notify.config import Settings
 from notify.config.types import describe_error
 from notify.config.zone_rules import same_local_time
-from notify.core.exact_json import parse_json
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.labels import (
     SECRET_LABEL,
     InternalLabels,
@@ -23,11 +23,17 @@ from notify.core.labels import (
     without_labels,
     without_template_category,
 )
-from notify.core.local_time import ALL_ZONES, FIRST_ZONE, PERSONS_ZONE, instant_in, read_local_time
 from notify.core.message import check_id
 from notify.core.notification import Notification
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.sequences import DEFAULT_GRACE
+from notify.core.text.exact_json import parse_json
+from notify.core.time.local_time import (
+    ALL_ZONES,
+    FIRST_ZONE,
+    PERSONS_ZONE,
+    instant_in,
+    read_local_time,
+)
+from notify.core.workflows.sequences import DEFAULT_GRACE
 from notify.errors import (
     ConfigError,
     FieldProblem,

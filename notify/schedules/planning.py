@@ -12,9 +12,9 @@ from datetime import datetime, timedelta
 from itertools import chain, islice
 from typing import Final
 
-from notify.core.local_time import ALL_ZONES
-from notify.core.sequences import DEFAULT_GRACE
-from notify.core.times import EPOCH
+from notify.core.time.local_time import ALL_ZONES
+from notify.core.time.times import EPOCH
+from notify.core.workflows.sequences import DEFAULT_GRACE
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import ON_TIME, Schedule
 from notify.schedules.storage.entry import Position

@@ -18,7 +18,7 @@ from datetime import datetime
 from notify.client import InternalClient
 from notify.config import Settings
 from notify.core.notification import MAX_MESSAGE_BYTES, Notification, check_size
-from notify.core.runs import PERSON
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidNotification
 from notify.intake.runs import check_run
 from notify.intake.sms import prepare_sms

@@ -20,9 +20,9 @@ from pydantic import (
 from notify.config import cron
 from notify.config.types import Strict, Whole, parse_duration
 from notify.config.zonenames import remark, zone
-from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
-from notify.core.quiet_hours import TIME_OF_DAY, parse_quiet_hours, quiet_period
-from notify.core.times import EPOCH, local_instants
+from notify.core.directory.quiet_hours import TIME_OF_DAY, parse_quiet_hours, quiet_period
+from notify.core.time.local_time import FIRST_ZONE, PERSONS_ZONE
+from notify.core.time.times import EPOCH, local_instants
 from notify.errors import FieldProblem
 
 TICK: Final = timedelta(microseconds=1)

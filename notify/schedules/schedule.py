@@ -22,16 +22,21 @@ from pydantic_core import PydanticSerializationError
 from notify.config import Settings
 from notify.config.languages import read_language
 from notify.config.types import Duration, Strict, Whole, parse_duration
-from notify.core.attachments import read_attachments
-from notify.core.broadcasts import MAX_BROADCAST_ID, read_topic
 from notify.core.channels import ChannelName
-from notify.core.email_fields import COPY_FIELDS, EMAIL_FIELDS, read_email_fields, split_mailboxes
-from notify.core.exact_json import compact_json, has_exact_numbers, parse_json
+from notify.core.fields.attachments import read_attachments
+from notify.core.fields.email_fields import (
+    COPY_FIELDS,
+    EMAIL_FIELDS,
+    read_email_fields,
+    split_mailboxes,
+)
+from notify.core.fields.provider_templates import read_provider_template, read_provider_variables
 from notify.core.labels import BROADCAST_LABEL, TENANT_LABEL, InternalLabels
-from notify.core.local_time import ALL_ZONES, PERSONS_ZONE
 from notify.core.notification import MAX_LABELS, Notification, read_channels
-from notify.core.provider_templates import read_provider_template, read_provider_variables
-from notify.core.runs import MAX_RUN_LABELS, PERSON
+from notify.core.text.exact_json import compact_json, has_exact_numbers, parse_json
+from notify.core.time.local_time import ALL_ZONES, PERSONS_ZONE
+from notify.core.workflows.broadcasts import MAX_BROADCAST_ID, read_topic
+from notify.core.workflows.runs import MAX_RUN_LABELS, PERSON
 from notify.errors import (
     ConfigError,
     FieldProblem,
@@ -39,6 +44,7 @@ from notify.errors import (
     InvalidSchedule,
     UsageError,
 )
+from notify.formats.recipients import mask, read_recipient
 from notify.intake import SendRequest, build, prepare
 from notify.intake.broadcasts import addressed_to
 from notify.intake.building import check_callback, check_sender, occurrence_variables
@@ -47,7 +53,6 @@ from notify.intake.person_fields import read_to
 from notify.intake.request import FIELDS
 from notify.intake.runs import mark_application
 from notify.intake.template_category import with_template_category
-from notify.recipients import mask, read_recipient
 from notify.schedules.json_problems import json_problems
 from notify.schedules.names import application_of
 from notify.schedules.recurrence import Recurrence

@@ -13,14 +13,13 @@ from typing import Any
 
 from notify.config import Settings
 from notify.config.zonenames import zone as named_zone
-from notify.core.clock import site_now
-from notify.core.local_time import instant_in
-from notify.core.logged_send_at import RequestIdentity, lost_send_time
+from notify.core.directory.person import person_key
+from notify.core.lifecycle.logged_send_at import RequestIdentity, lost_send_time
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
-from notify.core.person import person_key
-from notify.core.runs import PERSON
-from notify.directory.people import PersonStore
+from notify.core.time.clock import site_now
+from notify.core.time.local_time import instant_in
+from notify.core.workflows.runs import PERSON
 from notify.errors import (
     ConfigError,
     IdReused,
@@ -32,11 +31,6 @@ from notify.errors import (
     UsageError,
 )
 from notify.intake import SendRequest
-from notify.ledger import Cancellation
-from notify.ledger.admissions import admission_keys
-from notify.ledger.cancellations import ID, SCHEDULE
-from notify.redis_client.connection import Command
-from notify.redis_client.durability import check_can_keep
 from notify.schedules import once
 from notify.schedules.editing import after_edit
 from notify.schedules.ending import without_cancelled
@@ -50,6 +44,12 @@ from notify.schedules.storage.send_at_log import is_send_at
 from notify.schedules.storage.stops import StopEvent
 from notify.schedules.timing_limits import check_timing
 from notify.schedules.waiting import waiting_occurrences
+from notify.stores.directory.people import PersonStore
+from notify.stores.ledger import Cancellation
+from notify.stores.ledger.admissions import admission_keys
+from notify.stores.ledger.cancellations import ID, SCHEDULE
+from notify.stores.redis.connection import Command
+from notify.stores.redis.durability import check_can_keep
 from notify.stores.template_versions import TemplateVersions
 
 

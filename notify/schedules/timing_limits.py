@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from notify.config.cron import step_problem
-from notify.core.quiet_hours import normalize_span, size_problem
+from notify.core.directory.quiet_hours import normalize_span, size_problem
 from notify.errors import FieldProblem, InvalidSchedule
 from notify.schedules.recurrence import Recurrence
 

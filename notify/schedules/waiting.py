@@ -4,12 +4,12 @@ from datetime import timedelta
 from typing import Final
 
 from notify.config import Settings
-from notify.core.clock import site_now
-from notify.core.record import State
-from notify.core.status import PENDING_STATES
-from notify.ledger import Ledger, LedgerEntry
-from notify.ledger.cancellations import ID
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import PENDING_STATES
+from notify.core.time.clock import site_now
 from notify.schedules.storage.entry import Entry
+from notify.stores.ledger import Ledger, LedgerEntry
+from notify.stores.ledger.cancellations import ID
 
 _LONGEST_QUIET: Final = timedelta(days=1)
 

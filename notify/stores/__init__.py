@@ -1,10 +1,30 @@
-"""The connections of a process to Redis, RabbitMQ and the archive's database.
+"""All stored state: RabbitMQ, Redis and the archive's database.
 
-``Stores`` opens each of them once, on first use. ``provision`` declares and checks what the
-configuration requires of the servers. The small stores in Redis that belong to neither the ledger
-nor the directory are here too, such as ``sessions`` and ``template_versions``.
+Each package imports only from those before it:
+
+``broker``, ``redis``
+    the connections to RabbitMQ and Redis
+``directory``, ``ledger``, ``limits``
+    the three large stores in Redis
+``archive``
+    the tables in SQL
+``losses``
+    what detects that a store has lost data
+
+The modules beside them put these together for a process. ``Stores`` opens each connection once, on
+first use. ``provision`` declares and checks what the configuration requires of the servers. The
+small stores in Redis are here too, such as ``sessions`` and ``template_versions``.
 """
 
-from notify.stores.stores import Stores
+from typing import TYPE_CHECKING
+
+from notify.core.lazy_exports import lazy_exports
+
+if TYPE_CHECKING:
+    from notify.stores.stores import Stores
 
 __all__ = ["Stores"]
+
+# Imported when first used, so that a program which only publishes does not load every store.
+if not TYPE_CHECKING:
+    __getattr__ = lazy_exports(__name__, {"Stores": "notify.stores.stores"})

@@ -3,7 +3,7 @@
 import time
 from typing import Any
 
-from notify.redis_client.connection import Command, SharedRedis
+from notify.stores.redis.connection import Command, SharedRedis
 
 
 class BackupTime:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from itertools import count
 from typing import Final
 
-from notify.redis_client.connection import Command, Replication, SharedRedis
+from notify.stores.redis.connection import Command, Replication, SharedRedis
 
 CORRECTION_SECONDS: Final = 86400
 """For this long after its batch began, a file can be corrected."""

@@ -9,14 +9,14 @@ from datetime import datetime
 from itertools import chain, pairwise, takewhile
 from typing import NamedTuple
 
-from notify.archive.changes import histories
-from notify.archive.database import Database
-from notify.archive.records.digest_items import items_of
-from notify.core.changes import Change
+from notify.core.directory.changes import Change
 from notify.core.family import digest_in_family
-from notify.core.record import NotificationRecord, State
-from notify.directory.cancellations import cancellation_subject
-from notify.ledger.cancellations import AcceptedAs, Cancellation, selectors
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.stores.archive.changes import histories
+from notify.stores.archive.database import Database
+from notify.stores.archive.records.digest_items import items_of
+from notify.stores.directory.cancellations import cancellation_subject
+from notify.stores.ledger.cancellations import AcceptedAs, Cancellation, selectors
 from notify.stores.stores import Stores
 
 

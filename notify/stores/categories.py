@@ -8,8 +8,8 @@ from typing import Final
 from notify.config import Settings
 from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.load import load_categories
-from notify.loop import Lock, in_thread
-from notify.telemetry.logs import recurring
+from notify.runtime.loop import Lock, in_thread
+from notify.runtime.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
 

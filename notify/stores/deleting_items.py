@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from notify.core.inbox import INBOX_CHANNEL
+from notify.core.workflows.inbox import INBOX_CHANNEL
 from notify.stores.inbox_deletions import deletion_kept
 from notify.stores.stores import Stores
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from notify.archive.content import ContentHead
-from notify.core.kept_content import KeptCopy
-from notify.core.times import micros
+from notify.core.lifecycle.kept_content import KeptCopy
+from notify.core.time.times import micros
+from notify.stores.archive.content import ContentHead
 from notify.stores.stores import Stores
 
 

@@ -7,9 +7,9 @@ changes again, even if nobody has noticed the loss yet, or an operator has ended
 import time
 from typing import Final
 
-from notify.archive.changes import last_change
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
+from notify.stores.archive.changes import last_change
 
 # Redis learns of each archived change a moment after its commit.
 _CATCH_UP_PAUSES: Final = (0.05, 0.2, 0.75, 0.0)

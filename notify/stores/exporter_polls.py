@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from notify.redis_client.connection import Command, SharedRedis, translated
+from notify.stores.redis.connection import Command, SharedRedis, translated
 
 # An exporter that was removed on purpose is missed for so many seconds.
 _KEPT: Final = 86400

@@ -12,8 +12,8 @@ from contextlib import closing
 from typing import Any, Final
 
 from notify.errors import LedgerUnavailable
-from notify.redis_client.connection import Command, SharedRedis, translated
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
+from notify.stores.redis.connection import Command, SharedRedis, translated
 
 log = logging.getLogger(__name__)
 

@@ -12,10 +12,10 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from notify.config import Settings
-from notify.core.clock import site_now
-from notify.core.guard_retention import DEFAULT_RETENTION
-from notify.core.times import instant, micros
-from notify.redis_client.connection import Command, Replication, Script, SharedRedis
+from notify.core.lifecycle.guard_retention import DEFAULT_RETENTION
+from notify.core.time.clock import site_now
+from notify.core.time.times import instant, micros
+from notify.stores.redis.connection import Command, Replication, Script, SharedRedis
 
 ANYBODY: Final = ""
 """In place of a person's hash, for a deletion that knows only the item's id."""

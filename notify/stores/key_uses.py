@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from notify.errors import LedgerUnavailable
-from notify.redis_client.connection import SharedRedis, translated
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
+from notify.stores.redis.connection import SharedRedis, translated
 
 log = logging.getLogger(__name__)
 

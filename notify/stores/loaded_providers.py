@@ -11,7 +11,7 @@ from notify.config import AnyProvider, ChannelSettings, ProfileProvider, SmtpPro
 from notify.config.destinations import listed_providers
 from notify.config.file_values import files_of
 from notify.errors import Unavailable
-from notify.stores.process_notes import ProcessNotes
+from notify.stores.redis.process_notes import ProcessNotes
 from notify.stores.stores import Stores
 
 Fingerprints = dict[str, dict[str, str]]

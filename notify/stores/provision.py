@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import Final
 
-from notify.broker import declare, reach, topology
-from notify.broker.management import Management
-from notify.broker.topology import Topology
 from notify.config import Settings
-from notify.core.clock import site_now
+from notify.core.time.clock import site_now
 from notify.errors import LedgerUnavailable
-from notify.stores.queue_identities import adopt_identities, read_identities, with_identities
+from notify.stores.broker import declare, reach, topology
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import Topology
+from notify.stores.losses.queue_identities import adopt_identities, read_identities, with_identities
 from notify.stores.redis_check import check_redis
 from notify.stores.stores import Stores
 
@@ -59,7 +59,7 @@ def declare_all(settings: Settings) -> str | None:
             stores.ledger.mark()
         declare(settings.broker, with_identities(plan, missing, now))
         with suppress(LedgerUnavailable):
-            lost.update(adopt_identities(read_identities(api), stores))
+            lost.update(adopt_identities(read_identities(api), stores.queue_losses))
             stores.queue_losses.note_declared(names)
     return f"{len(lost)} queues were missing, with their messages; {_RECOVER}" if lost else None
 

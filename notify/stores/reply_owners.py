@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from notify.config import ProfileProvider
 from notify.config.accounts import bind, unusable
-from notify.core.replies import Reply, ReplyText
+from notify.core.directory.replies import Reply, ReplyText
 from notify.errors import ConfigError, LedgerUnavailable
 from notify.providers.receipts.addressees import Owner, forwards_unknown, providers_at_url
 from notify.stores.stores import Stores

@@ -10,14 +10,14 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from notify.core.changes import ENDPOINTS
-from notify.core.clock import site_now
-from notify.core.exact_json import readable_json
+from notify.core.directory.changes import ENDPOINTS
 from notify.core.message import Envelope, decode, encode, encode_parts
 from notify.core.placeholders import read_address
-from notify.core.untrusted_json import read_json
-from notify.redis_client.commands import Command, Script
-from notify.redis_client.connection import SharedRedis
+from notify.core.text.exact_json import readable_json
+from notify.core.text.untrusted_json import read_json
+from notify.core.time.clock import site_now
+from notify.stores.redis.commands import Command, Script
+from notify.stores.redis.connection import SharedRedis
 
 MAX_COPIED_BYTES: Final = 4_000_000
 """For one endpoint, estimated from the size of the copy that is being added."""

@@ -7,12 +7,12 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
 
-from notify.core.changes import SEQUENCES
-from notify.core.clock import site_now
-from notify.core.sequences import SequenceEnding, SequencePlan, sequence_key
-from notify.directory.changes import CHANGE_FUNCTIONS, log_key
-from notify.directory.facts import FACT_FUNCTIONS
-from notify.redis_client.connection import Command, Replication, Script, SharedRedis
+from notify.core.directory.changes import SEQUENCES
+from notify.core.time.clock import site_now
+from notify.core.workflows.sequences import SequenceEnding, SequencePlan, sequence_key
+from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key
+from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.redis.connection import Command, Replication, Script, SharedRedis
 
 EndingKind = Literal["acknowledged", "cancelled"]
 _FIELDS: Final = ("kept_until", "plan", "acknowledged", "cancelled")

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from notify.redis_client.connection import SharedRedis, translated
+from notify.stores.redis.connection import SharedRedis, translated
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

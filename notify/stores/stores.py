@@ -5,50 +5,50 @@ from contextlib import ExitStack, closing
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from notify.broker import Publisher
-from notify.broker.queues import SharedDepths
 from notify.config import Settings
 from notify.config.vendor_accounts import sharing_providers
-from notify.core.guard_retention import GUARDS, Guard
-from notify.directory.accounts import AccountStore
-from notify.directory.changes import ChangeLog
-from notify.directory.endpoints import EndpointStore
-from notify.directory.erasure_notes import ErasureNotes
-from notify.directory.erasures import ErasedAddresses
-from notify.directory.people import PersonStore
-from notify.directory.restore.sync import ChangeSync
-from notify.directory.suppressions import SuppressionList
-from notify.directory.tenant_search import TenantSearch
-from notify.directory.tenants import TenantStore
-from notify.directory.topics import TopicStore
-from notify.directory.wording import WordingStore
-from notify.ledger import Ledger
-from notify.ledger.admissions import Admissions
-from notify.ledger.digests import DigestStore
-from notify.ledger.fan_outs import FanOuts
-from notify.ledger.runs import Runs
-from notify.ledger.stream import RecordStream
-from notify.limits import Limits
+from notify.core.lifecycle.guard_retention import GUARDS, Guard
 from notify.providers.routing import candidates
-from notify.redis_client.cluster import connect
-from notify.redis_client.connection import SharedRedis
-from notify.stores.archivers import ArchiverNotes
 from notify.stores.batch_contents import BatchContents
+from notify.stores.broker import Publisher
+from notify.stores.broker.queues import SharedDepths
 from notify.stores.categories import Categories, MarketingCategories, RequiredCategories
+from notify.stores.directory.accounts import AccountStore
+from notify.stores.directory.changes import ChangeLog
+from notify.stores.directory.endpoints import EndpointStore
+from notify.stores.directory.erasure_notes import ErasureNotes
+from notify.stores.directory.erasures import ErasedAddresses
+from notify.stores.directory.people import PersonStore
+from notify.stores.directory.suppressions import SuppressionList
+from notify.stores.directory.tenant_search import TenantSearch
+from notify.stores.directory.tenants import TenantStore
+from notify.stores.directory.topics import TopicStore
+from notify.stores.directory.wording import WordingStore
 from notify.stores.inbox_changes import InboxChanges
 from notify.stores.inbox_deletions import InboxDeletions
-from notify.stores.queue_losses import QueueLossNotes
+from notify.stores.ledger import Ledger
+from notify.stores.ledger.admissions import Admissions
+from notify.stores.ledger.digests import DigestStore
+from notify.stores.ledger.fan_outs import FanOuts
+from notify.stores.ledger.runs import Runs
+from notify.stores.ledger.stream import RecordStream
+from notify.stores.limits import Limits
+from notify.stores.losses.archivers import ArchiverNotes
+from notify.stores.losses.queue_losses import QueueLossNotes
+from notify.stores.losses.sync import ChangeSync
+from notify.stores.redis.cluster import connect
+from notify.stores.redis.connection import SharedRedis
 from notify.stores.retry_copies import RetryCopies
 from notify.stores.sequences import SequencePlans
 from notify.stores.sessions import Sessions
 from notify.stores.template_versions import TemplateVersions
 
 if TYPE_CHECKING:
-    from notify.archive import DeadLetterStore, RecordStore
-    from notify.archive.content import ContentStore
-    from notify.archive.database import Database
-    from notify.archive.inbox import InboxStore
-    from notify.telemetry.metrics import ProcessMetrics
+    from notify.runtime.telemetry.metrics import ProcessMetrics
+    from notify.stores.archive import DeadLetterStore, RecordStore
+    from notify.stores.archive.content import ContentStore
+    from notify.stores.archive.database import Database
+    from notify.stores.archive.inbox import InboxStore
 
 _T = TypeVar("_T")
 
@@ -272,7 +272,7 @@ class Stores:
     @_Once
     def database(self) -> "Database":
         """Raises ``StoreUnavailable``, as do the stores built on it; the next use tries again."""
-        from notify.archive.database import Database
+        from notify.stores.archive.database import Database
 
         with ExitStack() as on_failure:
             database = on_failure.enter_context(closing(Database(self.settings.archive.url)))
@@ -284,24 +284,24 @@ class Stores:
 
     @_Once
     def dead_letters(self) -> "DeadLetterStore":
-        from notify.archive import DeadLetterStore
+        from notify.stores.archive import DeadLetterStore
 
         return DeadLetterStore(self.database, retention=lambda name: self.settings.retention(name))
 
     @_Once
     def records(self) -> "RecordStore":
-        from notify.archive import RecordStore
+        from notify.stores.archive import RecordStore
 
         return RecordStore(self.database)
 
     @_Once
     def inbox(self) -> "InboxStore":
-        from notify.archive.inbox import InboxStore
+        from notify.stores.archive.inbox import InboxStore
 
         return InboxStore(self.database, retention=lambda name: self.settings.retention(name))
 
     @_Once
     def content(self) -> "ContentStore":
-        from notify.archive.content import ContentStore
+        from notify.stores.archive.content import ContentStore
 
         return ContentStore(self.database)

@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterable
 from typing import Any, Final
 
-from notify.redis_client.connection import Command, Replication, SharedRedis
+from notify.stores.redis.connection import Command, Replication, SharedRedis
 
 # A ``send_at`` may be five years ahead, and its run may then wait and be replayed.
 _KEPT: Final = 6 * 366 * 86400

@@ -8,9 +8,9 @@ from typing import Final, TypeVar
 from notify.config.certificates import certificate_problem
 from notify.config.platform import waits_for_servers
 from notify.errors import TopologyMismatch, Unavailable
-from notify.telemetry.logs import event, recurring
-from notify.telemetry.systemd import tell_status
-from notify.telemetry.vitals import VITALS
+from notify.runtime.telemetry.logs import event, recurring
+from notify.runtime.telemetry.systemd import tell_status
+from notify.runtime.telemetry.vitals import VITALS
 
 log = logging.getLogger(__name__)
 

@@ -6,8 +6,8 @@ from itertools import product
 from pathlib import Path
 
 from notify.core.channels import CHANNEL_SPECS
+from notify.core.directory.tenant import Tenant
 from notify.core.notification import Notification
-from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.directory import TEMPLATE_NAME, Templates
 from notify.templates.folder import SHARED, WORKFLOW, entries

@@ -7,9 +7,9 @@ from typing import Any, Final, NamedTuple
 
 from jinja2 import nodes
 
-from notify.core.person import Person
-from notify.core.properties import PROPERTY_NAME
-from notify.core.tenant import Tenant
+from notify.core.directory.person import Person
+from notify.core.directory.properties import PROPERTY_NAME
+from notify.core.directory.tenant import Tenant
 from notify.errors import InvalidNotification
 from notify.templates.comparisons import COMPARISON_TESTS, compare
 from notify.templates.condition_mistakes import MAY_BE_MEANT, find_mistakes

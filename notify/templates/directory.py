@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Self
 
 from notify.config.toml_files import parse_toml
 from notify.errors import ConfigError, InvalidNotification
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
 from notify.templates.folder import DECLARATION, entries, read_sources, read_text
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from jinja2.exceptions import SecurityError
 from jinja2.runtime import Context
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
-from notify.core.exact_json import ExactNumber, readable_json
+from notify.core.text.exact_json import ExactNumber, readable_json
 from notify.templates.filters import FILTERS, TESTS
 from notify.templates.formats import OPTIONS, FormatOptions
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block

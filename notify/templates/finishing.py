@@ -9,9 +9,9 @@ from importlib.metadata import version
 from typing import Any, Final
 
 from notify.core.channels import has_phone_numbers, has_segments
-from notify.core.exact_json import compact_json
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
-from notify.core.untrusted_json import read_json
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
+from notify.core.text.exact_json import compact_json
+from notify.core.text.untrusted_json import read_json
 from notify.errors import InvalidNotification
 from notify.templates.html_layout import RELEVANT_CSS
 from notify.templates.html_text import html_to_text

@@ -9,7 +9,7 @@ from typing import Final
 
 from notify.config.languages import find_locale, read_language
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
+from notify.core.fields.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.errors import ConfigError
 
 DECLARATION: Final = "template.toml"

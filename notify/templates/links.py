@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from notify.core.segments import TRANSLITERATIONS, prepare_text
+from notify.core.fields.segments import TRANSLITERATIONS, prepare_text
 
 # Browsers read these as the dot in a host name.
 _FULL_STOPS: Final = ".．\u2024\ufe52"

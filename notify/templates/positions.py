@@ -8,7 +8,7 @@ from urllib.parse import quote, unquote
 
 from jinja2 import TemplateRuntimeError, nodes
 
-from notify.core.tenant import COLOR
+from notify.core.directory.tenant import COLOR
 from notify.templates.links import unmark
 from notify.templates.variables import CheckedUrl, check_printable
 

@@ -9,9 +9,9 @@ from collections.abc import Collection, Mapping
 from decimal import Decimal
 from typing import Any, Final
 
-from notify.core.person import Person
-from notify.core.properties import PropertyValue
-from notify.core.tenant import Tenant
+from notify.core.directory.person import Person
+from notify.core.directory.properties import PropertyValue
+from notify.core.directory.tenant import Tenant
 from notify.templates.links import mark
 from notify.templates.variables import CheckedUrl, NotGiven, PlainDecimal, host_of
 

@@ -7,9 +7,15 @@ from typing import Any, Final
 from notify.config.languages import requested_language
 from notify.config.zonenames import zone
 from notify.core.channels import CHANNELS
-from notify.core.person import Person
-from notify.core.properties import PropertyValue, read_name, read_properties
-from notify.core.tenant import TENANT_FIELDS, Tenant, check_color, check_logo_url, read_tenant_id
+from notify.core.directory.person import Person
+from notify.core.directory.properties import PropertyValue, read_name, read_properties
+from notify.core.directory.tenant import (
+    TENANT_FIELDS,
+    Tenant,
+    check_color,
+    check_logo_url,
+    read_tenant_id,
+)
 from notify.errors import InvalidNotification
 
 SAMPLE_PERSON: Final = Person(key="", name="Ada Lovelace")

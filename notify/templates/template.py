@@ -24,10 +24,10 @@ from notify.config.languages import (
 from notify.config.toml_files import InvalidToml, parse_toml
 from notify.config.types import Duration, Strict, describe_error, root_causes
 from notify.core.channels import has_phone_numbers, has_segments
-from notify.core.fitting import largest_fitting
-from notify.core.person import Person
-from notify.core.tenant import Tenant
-from notify.core.untrusted_json import read_json
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
+from notify.core.fields.fitting import largest_fitting
+from notify.core.text.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.condition_mistakes import QUOTED_NUMBER, lines_ordering_quoted_numbers
 from notify.templates.conditions import ConditionResult, WorkflowConditions

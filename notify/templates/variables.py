@@ -33,7 +33,7 @@ from pydantic import Strict as StrictType
 from pydantic_core import ErrorDetails
 
 from notify.config.types import Strict, Whole, describe_error
-from notify.core.lines import as_one_line
+from notify.core.text.lines import as_one_line
 from notify.templates.links import contains_link, mark
 
 VARIABLE_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")

@@ -18,9 +18,9 @@ from pydantic import (
 from notify.config.cron import cron_text
 from notify.config.types import Duration, Strict, Whole
 from notify.core.channels import CHANNEL_SPECS, PREFERENCE_CHANNELS
-from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
-from notify.core.quiet_hours import parse_quiet_hours
-from notify.core.times import duration_text
+from notify.core.directory.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
+from notify.core.directory.quiet_hours import parse_quiet_hours
+from notify.core.time.times import duration_text
 
 PREFERENCES_URL: Final = "preferences_url"
 """The variable that every workflow can use without declaring it."""

@@ -4,15 +4,15 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from notify.broker.publisher import Outgoing, Publisher, PublishResult
 from notify.client import Client
 from notify.config import Settings
 from notify.config.load import MODELS
 from notify.config.senders import ANY_SENDER
 from notify.core.message import Message
 from notify.core.notification import Notification
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
 from notify.errors import NotifyError
+from notify.stores.broker.publisher import Outgoing, Publisher, PublishResult
 from notify.templates import Templates
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from notify.config import Settings
 from notify.config.entries import API_KEYS
 from notify.config.load import load_api_keys
-from notify.telemetry.logs import event
+from notify.runtime.telemetry.logs import event
 
 log = logging.getLogger(__name__)
 

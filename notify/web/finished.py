@@ -12,8 +12,8 @@ from notify.intake.accepting import Submission
 from notify.intake.finished import FinishedEmail
 from notify.intake.finished_accepting import accept_finished, submit_finished
 from notify.intake.keyed_requests import accept_requests
-from notify.ledger.admissions import Allowance
 from notify.lookup.status import look_up
+from notify.stores.ledger.admissions import Allowance
 from notify.web.api.grouping import GroupCommit
 from notify.web.services import Services
 

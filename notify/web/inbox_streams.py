@@ -16,9 +16,9 @@ from starlette.types import Send
 from notify.config.inbox import InboxSettings
 from notify.config.links import Link
 from notify.errors import LedgerUnavailable, NotifyError
+from notify.runtime.telemetry.logs import event, recurring
+from notify.runtime.telemetry.metrics import WebMetrics
 from notify.stores.inbox_changes import InboxChanges
-from notify.telemetry.logs import event, recurring
-from notify.telemetry.metrics import WebMetrics
 
 log = logging.getLogger(__name__)
 

@@ -9,9 +9,9 @@ from typing import Final
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from notify.telemetry.logs import event, recurring
-from notify.telemetry.loop_lag import watch_lag
-from notify.telemetry.metrics import OTHER, WebMetrics, bounded_label
+from notify.runtime.telemetry.logs import event, recurring
+from notify.runtime.telemetry.loop_lag import watch_lag
+from notify.runtime.telemetry.metrics import OTHER, WebMetrics, bounded_label
 
 log = logging.getLogger(__name__)
 

@@ -5,7 +5,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-from notify.core.record import NotificationRecord
+from notify.core.lifecycle.record import NotificationRecord
 from notify.errors import Unavailable
 from notify.intake.accepting import Submission
 from notify.lookup.states import look_up_states

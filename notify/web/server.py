@@ -19,13 +19,13 @@ from fastapi import FastAPI
 
 from notify.config import Settings
 from notify.config.platform import require_shared_archive
+from notify.runtime.telemetry.jobs import Jobs
+from notify.runtime.telemetry.logs import event
+from notify.runtime.telemetry.memory import release_large_buffers, tune_garbage_collector
+from notify.runtime.telemetry.reloading import Reloader, adopt_log, adoptable, start_log
+from notify.runtime.telemetry.systemd import Reporter, tell_stopping
 from notify.stores.clock import following_clock
-from notify.stores.sharing import announcing_archive
-from notify.telemetry.jobs import Jobs
-from notify.telemetry.logs import event
-from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
-from notify.telemetry.reloading import Reloader, adopt_log, adoptable, start_log
-from notify.telemetry.systemd import Reporter, tell_stopping
+from notify.stores.losses.sharing import announcing_archive
 from notify.web.api.app import build_api
 from notify.web.api.inbox_events import HeldStreams
 from notify.web.api_key_file import KeyFile, with_current_keys

@@ -10,19 +10,19 @@ from typing import Annotated, Final
 
 from fastapi import Depends, Request
 
-from notify.archive import DeadLetterStore
 from notify.batches.replay import Replays
 from notify.batches.store import BatchStore
 from notify.client import DatedClient
 from notify.config import Settings
 from notify.errors import StoreUnavailable
 from notify.intake.fairness import Fairness
+from notify.runtime.telemetry.logs import recurring
+from notify.runtime.telemetry.metrics import WebMetrics
 from notify.schedules.failed.replaying import replays_on
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterStore
 from notify.stores.key_uses import KeyUses
-from notify.telemetry.logs import recurring
-from notify.telemetry.metrics import WebMetrics
 from notify.templates.directory import FollowedTemplates
 from notify.web.inbox_streams import InboxStreams
 from notify.web.repeats import Repeats

@@ -11,7 +11,7 @@ from typing import Final
 from notify.config import Settings
 from notify.config.web import socket_address
 from notify.errors import ConfigError
-from notify.telemetry.listening import listen_on
+from notify.runtime.telemetry.listening import listen_on
 
 # SD_LISTEN_FDS_START of sd_listen_fds(3).
 _FIRST_DESCRIPTOR: Final = 3

@@ -17,13 +17,13 @@ from contextlib import suppress
 from typing import Any, Final
 
 from notify.config import load_settings
-from notify.core.exact_json import ascii_json, parse_json
 from notify.core.message import Envelope, decode, encode_parts
 from notify.core.outcomes import Reason
+from notify.core.text.exact_json import ascii_json, parse_json
 from notify.delivery.claiming import BasePipeline
 from notify.delivery.results import Handled, PauseQueue, Requeue, RequeueMarked
-from notify.loop import Flag, in_thread
-from notify.telemetry.logs import set_up_logging
+from notify.runtime.loop import Flag, in_thread
+from notify.runtime.telemetry.logs import set_up_logging
 from notify.worker.stopping import GRACE
 
 # The exit codes of the child.

@@ -7,11 +7,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from notify.broker import Publisher
 from notify.config import Settings
-from notify.core.clock import site_now
-from notify.core.inbox import INBOX_CHANNEL
-from notify.core.runs import PERSON
+from notify.core.time.clock import site_now
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.core.workflows.runs import PERSON
 from notify.delivery.accounts import TenantAccounts
 from notify.delivery.claiming import BasePipeline
 from notify.delivery.dispatch import QueuePipelines
@@ -24,12 +23,13 @@ from notify.delivery.pipeline import Pipeline
 from notify.delivery.providers import Providers
 from notify.providers import Provider
 from notify.providers.rotating import RotatingProvider, rotating_provider
+from notify.runtime.telemetry.jobs import Jobs, repeating
+from notify.runtime.telemetry.metrics import WorkerMetrics
 from notify.stores import Stores
+from notify.stores.broker import Publisher
 from notify.stores.clock import following_clock
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
-from notify.stores.process_notes import NOTE_EVERY
-from notify.telemetry.jobs import Jobs, repeating
-from notify.telemetry.metrics import WorkerMetrics
+from notify.stores.redis.process_notes import NOTE_EVERY
 from notify.worker.restore import start_watching
 
 if TYPE_CHECKING:

@@ -15,10 +15,10 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from notify.core.heartbeats import HEARTBEAT, is_heartbeat
+from notify.core.lifecycle.heartbeats import HEARTBEAT, is_heartbeat
 from notify.core.message import ATTEMPT, GENERATION, Envelope, decode, publishers_headers
-from notify.ledger import Ledger, LedgerEntry
-from notify.ledger.old_schedule_keys import BOOKKEEPING, PUBLISHED, has_signature, signature
+from notify.stores.ledger import Ledger, LedgerEntry
+from notify.stores.ledger.old_schedule_keys import BOOKKEEPING, PUBLISHED, has_signature, signature
 
 # The ids that 0.1 gave its own notifications.
 _OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9_-]+):([0-9]{8}T[0-9]{6})(?:_[0-9]{6})?Z")

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from notify.delivery.health import Consuming
-from notify.loop import Flag
-from notify.telemetry.logs import event
+from notify.runtime.loop import Flag
+from notify.runtime.telemetry.logs import event
 
 log = logging.getLogger(__name__)
 

@@ -15,8 +15,8 @@ from typing import Any
 from celery.concurrency.base import BasePool
 
 from notify.core.message import TASK
-from notify.loop.runner import EventLoop
-from notify.telemetry.logs import event, recurring
+from notify.runtime.loop.runner import EventLoop
+from notify.runtime.telemetry.logs import event, recurring
 
 log = logging.getLogger(__name__)
 

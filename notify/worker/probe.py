@@ -9,9 +9,9 @@ from kombu.common import ignore_errors
 from kombu.entity import Queue
 from kombu.messaging import Consumer
 
-from notify.broker import Publisher
 from notify.core.message import TASK, Message
 from notify.errors import NotifyError
+from notify.stores.broker import Publisher
 
 _CHECK_EVERY: Final = 5.0
 

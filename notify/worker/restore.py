@@ -10,10 +10,10 @@ from contextlib import suppress
 from typing import Final
 
 from notify.errors import LedgerUnavailable
+from notify.runtime.telemetry.jobs import Jobs, repeating
 from notify.stores import Stores
-from notify.stores.archive_probe import ArchiveProbe, ArchiveProgress
-from notify.stores.loss_check import notice_loss
-from notify.telemetry.jobs import Jobs, repeating
+from notify.stores.losses.archive_probe import ArchiveProbe, ArchiveProgress
+from notify.stores.losses.loss_check import notice_loss
 
 _EVERY: Final = 1.0
 _FIRST_LOOK_TIMEOUT: Final = 2.0

@@ -4,7 +4,7 @@ from typing import Final
 
 from notify.config import Settings
 from notify.config.platform import in_container
-from notify.telemetry.systemd import stop_timeout
+from notify.runtime.telemetry.systemd import stop_timeout
 
 # A send may overrun its deadline by so many seconds; the lease is longer still.
 GRACE: Final = 3.0

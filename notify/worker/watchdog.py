@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from notify.broker import QueueDepth
 from notify.errors import BrokerUnavailable, Unconfirmed
-from notify.loop import Flag
-from notify.telemetry.jobs import Jobs
-from notify.telemetry.logs import event, recurring
-from notify.telemetry.systemd import since, tell_ready, tell_status, tell_stopping
-from notify.telemetry.vitals import VITALS
+from notify.runtime.loop import Flag
+from notify.runtime.telemetry.jobs import Jobs
+from notify.runtime.telemetry.logs import event, recurring
+from notify.runtime.telemetry.systemd import since, tell_ready, tell_status, tell_stopping
+from notify.runtime.telemetry.vitals import VITALS
+from notify.stores.broker import QueueDepth
 from notify.worker.probe import Probe
 from notify.worker.queue import WorkQueue
 from notify.worker.stopping import GRACE

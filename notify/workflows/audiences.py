@@ -6,11 +6,11 @@ from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
 
-from notify.core.broadcasts import BroadcastOrigin
+from notify.core.directory.person import Person, person_key
 from notify.core.family import run_id
 from notify.core.notification import Notification
-from notify.core.person import Person, person_key
-from notify.directory.topics import TopicStore
+from notify.core.workflows.broadcasts import BroadcastOrigin
+from notify.stores.directory.topics import TopicStore
 from notify.workflows.fan_out import AudienceMember, AudiencePage
 
 # So many more of each topic are read than its share of a page, which chance makes uneven.

@@ -13,9 +13,9 @@ from notify.config.channels import GiveUpAfter
 from notify.config.person import PersonSettings
 from notify.config.purposes import for_category
 from notify.config.toml_files import read_toml
-from notify.core.quiet_hours import quiet_period
-from notify.core.runs import PERSON
-from notify.core.times import duration_text
+from notify.core.directory.quiet_hours import quiet_period
+from notify.core.time.times import duration_text
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError
 from notify.templates import Templates
 from notify.templates.folder import WORKFLOW

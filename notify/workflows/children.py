@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import NamedTuple
 
-from notify.broker import Outgoing, Publisher
-from notify.broker.topology import encode_for_queue
-from notify.core.broadcasts import FanOutProgress
-from notify.core.history import HistoryEvent
 from notify.core.message import Envelope, Message
 from notify.core.notification import Notification
-from notify.core.runs import EVENT, ROUTER, HistoryKind
-from notify.ledger import HistoryEntry, LedgerEntry
-from notify.loop import in_thread
+from notify.core.workflows.broadcasts import FanOutProgress
+from notify.core.workflows.history import HistoryEvent
+from notify.core.workflows.runs import EVENT, ROUTER, HistoryKind
+from notify.runtime.loop import in_thread
+from notify.stores.broker import Outgoing, Publisher
+from notify.stores.broker.topology import encode_for_queue
+from notify.stores.ledger import HistoryEntry, LedgerEntry
 
 
 class Copy(NamedTuple):

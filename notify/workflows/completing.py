@@ -10,22 +10,22 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from notify.core.broadcasts import FanOutProgress
+from notify.core.directory.person import person_key
 from notify.core.family import message_channel, message_id, message_ids, run_id
-from notify.core.history import ALWAYS
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.record import State
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.person import person_key
-from notify.core.record import State
+from notify.core.workflows.broadcasts import FanOutProgress
+from notify.core.workflows.history import ALWAYS
 from notify.errors import ConfigError, InvalidNotification
-from notify.ledger import LedgerEntry
-from notify.ledger.runs import FixedStep
-from notify.loop import in_thread
-from notify.recipients import hash_recipient
+from notify.formats.recipients import hash_recipient
+from notify.runtime.loop import in_thread
+from notify.runtime.telemetry.logs import event
 from notify.stores import Stores
-from notify.telemetry.logs import event
+from notify.stores.ledger import LedgerEntry
+from notify.stores.ledger.runs import FixedStep
 from notify.workflows.audiences import PeopleAudience
 from notify.workflows.children import Copy
 from notify.workflows.digest_items import unwanted_items

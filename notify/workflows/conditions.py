@@ -7,9 +7,9 @@ The answers are stored with the next step that is fixed, and are final from then
 from collections.abc import Iterator
 from typing import Final
 
-from notify.core.history import Cause, HistoryEvent
-from notify.core.runs import HistoryKind
-from notify.ledger.runs import NO_DIGEST, Runs
+from notify.core.workflows.history import Cause, HistoryEvent
+from notify.core.workflows.runs import HistoryKind
+from notify.stores.ledger.runs import NO_DIGEST, Runs
 from notify.templates import Template
 from notify.templates.conditions import ConditionError
 from notify.templates.workflow import DigestRule, Step

@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from itertools import chain
 
-from notify.core.broadcasts import BroadcastOrigin
+from notify.core.directory.person import Person
 from notify.core.outcomes import Reason
-from notify.core.person import Person
-from notify.ledger.cancellations import AcceptedAs, selectors
-from notify.ledger.digests import Digest, Member
+from notify.core.workflows.broadcasts import BroadcastOrigin
 from notify.stores import Stores
+from notify.stores.ledger.cancellations import AcceptedAs, selectors
+from notify.stores.ledger.digests import Digest, Member
 
 
 def unwanted_items(

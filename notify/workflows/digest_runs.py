@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Any
 
-from notify.core.broadcasts import BroadcastOrigin
 from notify.core.labels import DIGEST_LABEL, TENANT_LABEL
 from notify.core.notification import Notification
-from notify.core.runs import PASSED_FIELDS, PERSON
-from notify.ledger.digests import Digest
+from notify.core.workflows.broadcasts import BroadcastOrigin
+from notify.core.workflows.runs import PASSED_FIELDS, PERSON
+from notify.stores.ledger.digests import Digest
 
 
 def route_of(like: Notification) -> dict[str, Any]:

@@ -6,10 +6,10 @@ A wrong suspicion costs the person a second digest. A missed one would swallow t
 from datetime import datetime, timedelta
 from typing import Final
 
-from notify.core.runs import PERSON
-from notify.ledger import LedgerEntry
-from notify.ledger.digests import Digest
-from notify.stores.queue_losses import QueueLosses
+from notify.core.workflows.runs import PERSON
+from notify.stores.ledger import LedgerEntry
+from notify.stores.ledger.digests import Digest
+from notify.stores.losses.queue_losses import QueueLosses
 
 # How late a message may return from its delay queue, before and after its digest is due.
 _LATE_WHILE_COLLECTING: Final = timedelta(seconds=30)

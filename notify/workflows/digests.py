@@ -25,24 +25,24 @@ from itertools import chain
 from typing import Any, Final
 
 from notify.config import cron
+from notify.core.directory.person import person_key
+from notify.core.directory.preferences import ERASED_TEXT
+from notify.core.directory.quiet_hours import quiet_period
+from notify.core.directory.tenant import Tenant
 from notify.core.family import emptied_text, left_out_items, left_out_notes
-from notify.core.history import Cause, HistoryEvent
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.record import State
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
-from notify.core.person import person_key
-from notify.core.preferences import ERASED_TEXT
-from notify.core.quiet_hours import quiet_period
-from notify.core.record import State
-from notify.core.runs import PASSED_FIELDS, HistoryKind, joined_a_digest
-from notify.core.tenant import Tenant
+from notify.core.workflows.history import Cause, HistoryEvent
+from notify.core.workflows.runs import PASSED_FIELDS, HistoryKind, joined_a_digest
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
-from notify.ledger.cancellations import AcceptedAs, selectors
-from notify.ledger.digests import Digest, DigestItem, Member, Membership
-from notify.ledger.runs import NO_DIGEST
 from notify.stores import Stores
+from notify.stores.ledger.cancellations import AcceptedAs, selectors
+from notify.stores.ledger.digests import Digest, DigestItem, Member, Membership
+from notify.stores.ledger.runs import NO_DIGEST
 from notify.templates import Template
 from notify.templates.workflow import DigestRule
 from notify.workflows.conditions import choose_digest, digest_choice

@@ -7,16 +7,16 @@ from typing import Any
 
 from notify.config.categories import Category
 from notify.config.zonenames import zone
-from notify.core.history import HistoryEvent, read_event
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
-from notify.core.person import Person
-from notify.core.tenant import Tenant
-from notify.directory.suppressions import Suppression
-from notify.ledger import HistoryEntry
-from notify.ledger.digests import DigestItem
-from notify.ledger.runs import RunState
+from notify.core.workflows.history import HistoryEvent, read_event
+from notify.stores.directory.suppressions import Suppression
+from notify.stores.ledger import HistoryEntry
+from notify.stores.ledger.digests import DigestItem
+from notify.stores.ledger.runs import RunState
 from notify.templates import Template
 from notify.templates.workflow import DigestContent, Workflow
 from notify.workflows.children import event_entry

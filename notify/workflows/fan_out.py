@@ -16,19 +16,24 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final, NamedTuple, Protocol
 
-from notify.broker import Outgoing
-from notify.broker.topology import work_queue
-from notify.core.broadcasts import LARGE_AUDIENCE, TOO_OLD, BroadcastOrigin, FanOutProgress
 from notify.core.family import message_channel, run_id
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
-from notify.core.times import read_time
+from notify.core.time.times import read_time
+from notify.core.workflows.broadcasts import (
+    LARGE_AUDIENCE,
+    TOO_OLD,
+    BroadcastOrigin,
+    FanOutProgress,
+)
 from notify.errors import ShardUnavailable
 from notify.intake.fairness import Fairness, QueueRoute, sender_name
-from notify.ledger import HistoryEntry
-from notify.loop import in_thread
+from notify.runtime.loop import in_thread
 from notify.stores import Stores
+from notify.stores.broker import Outgoing
+from notify.stores.broker.topology import work_queue
+from notify.stores.ledger import HistoryEntry
 from notify.workflows.children import Continuing, member_message, publish_all, summary_event
 
 PAGE: Final = 250

@@ -12,14 +12,14 @@ from datetime import datetime
 from typing import Any
 
 from notify.core.family import message_ids
-from notify.core.history import Cause, HistoryEvent
 from notify.core.kinds import Kind
+from notify.core.lifecycle.record import State
 from notify.core.outcomes import Reason, Skipped, Waiting
-from notify.core.record import State
-from notify.core.runs import HistoryKind, joined_a_digest
-from notify.ledger import Ledger, LedgerEntry
-from notify.ledger.cancellations import AcceptedAs, selectors
-from notify.ledger.places import Place, Stage
+from notify.core.workflows.history import Cause, HistoryEvent
+from notify.core.workflows.runs import HistoryKind, joined_a_digest
+from notify.stores.ledger import Ledger, LedgerEntry
+from notify.stores.ledger.cancellations import AcceptedAs, selectors
+from notify.stores.ledger.places import Place, Stage
 from notify.templates.workflow import AtMost
 from notify.workflows.evaluation import Evaluation
 

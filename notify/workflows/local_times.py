@@ -1,9 +1,9 @@
 """Decides whether a run for a time in its person's own zone is early or late."""
 
-from notify.core.history import Cause, HistoryEvent
-from notify.core.local_time import Lateness, instant_in
 from notify.core.outcomes import PermanentFailure, Reason, Skipped, Waiting
-from notify.core.runs import HistoryKind, joined_a_digest
+from notify.core.time.local_time import Lateness, instant_in
+from notify.core.workflows.history import Cause, HistoryEvent
+from notify.core.workflows.runs import HistoryKind, joined_a_digest
 from notify.workflows.evaluation import Evaluation
 
 

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 from notify.config import Settings
 from notify.config.zonenames import zone
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
-from notify.core.conditions import Conditions
+from notify.core.directory.person import person_key
+from notify.core.directory.tenant import SENDER_FIELDS, Tenant
 from notify.core.family import child_request_hash
-from notify.core.fitting import largest_fitting, shortened
-from notify.core.history import ALWAYS
+from notify.core.fields.fitting import largest_fitting, shortened
 from notify.core.labels import (
     APPLICATION_LABEL,
     CATEGORY_LABEL,
@@ -27,14 +27,14 @@ from notify.core.labels import (
     without_labels,
 )
 from notify.core.notification import Notification
-from notify.core.person import person_key
-from notify.core.runs import PASSED_TO_MESSAGES
-from notify.core.tenant import SENDER_FIELDS, Tenant
+from notify.core.workflows.conditions import Conditions
+from notify.core.workflows.history import ALWAYS
+from notify.core.workflows.runs import PASSED_TO_MESSAGES
 from notify.errors import InvalidNotification
 from notify.intake import prepare
-from notify.ledger.runs import FixedStep
 from notify.providers.http.content import check_fits, check_template_fits, check_template_values
 from notify.providers.webhooks.chats import is_for_program
+from notify.stores.ledger.runs import FixedStep
 from notify.templates import RenderedContent, Template
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.phones import sms_follows_marketing

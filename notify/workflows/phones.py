@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from notify.core.history import Cause
+from notify.core.workflows.history import Cause
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.routing import Reach
 

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from notify.config import Settings
+from notify.core.directory.quiet_hours import quiet_period
 from notify.core.notification import Notification
-from notify.core.quiet_hours import quiet_period
-from notify.core.times import duration_text
-from notify.recipients import mask
+from notify.core.time.times import duration_text
+from notify.formats.recipients import mask
 from notify.stores import Stores
 from notify.templates.conditions import ConditionError
 from notify.templates.folder import CONTENT_FIELDS

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 
 from notify.config.categories import Category, effective_choice, unknown_category_text
-from notify.core.history import Cause
-from notify.core.person import Person
-from notify.core.preferences import opted_out_text
-from notify.core.tenant import Tenant
-from notify.directory.suppressions import Suppression
+from notify.core.directory.person import Person
+from notify.core.directory.preferences import opted_out_text
+from notify.core.directory.tenant import Tenant
+from notify.core.workflows.history import Cause
+from notify.stores.directory.suppressions import Suppression
 from notify.workflows.routing import Reach
 
 

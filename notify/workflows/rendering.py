@@ -7,12 +7,12 @@ from typing import Any, Final, TypeVar
 
 from notify.config import Settings
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.history import Cause, HistoryEvent
 from notify.core.notification import Notification
-from notify.core.runs import HistoryKind
+from notify.core.workflows.history import Cause, HistoryEvent
+from notify.core.workflows.runs import HistoryKind
 from notify.errors import ConfigError, InvalidNotification
-from notify.ledger.runs import FixedStep
-from notify.loop import Lock, in_thread
+from notify.runtime.loop import Lock, in_thread
+from notify.stores.ledger.runs import FixedStep
 from notify.templates import RenderedContent, Template
 from notify.templates.workflow import DigestRule, Step
 from notify.workflows.evaluation import Evaluation

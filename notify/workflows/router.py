@@ -14,28 +14,28 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from notify.broker.topology import direct_to_queue
 from notify.config import Settings
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant, unknown_tenant_text
 from notify.core.family import emptied_text, left_out_notes, message_id, message_ids
-from notify.core.history import ALWAYS, Cause, HistoryEvent
 from notify.core.kinds import Kind
-from notify.core.local_time import instant_in
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import StatusEvidence, derive_state
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import FLOOD, PermanentFailure, Reason, Routed, Waiting
-from notify.core.person import Person
-from notify.core.record import State
-from notify.core.runs import PERSON, HistoryKind
-from notify.core.status import StatusEvidence, derive_state
-from notify.core.tenant import Tenant, unknown_tenant_text
+from notify.core.time.local_time import instant_in
+from notify.core.workflows.history import ALWAYS, Cause, HistoryEvent
+from notify.core.workflows.runs import PERSON, HistoryKind
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
+from notify.formats.recipients import hash_recipient
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
-from notify.ledger import HistoryEntry
-from notify.ledger.runs import NO_DIGEST, FixedStep, RunState
-from notify.recipients import hash_recipient
-from notify.redis_client.connection import Command
 from notify.stores import Stores
+from notify.stores.broker.topology import direct_to_queue
+from notify.stores.ledger import HistoryEntry
+from notify.stores.ledger.runs import NO_DIGEST, FixedStep, RunState
+from notify.stores.redis.connection import Command
 from notify.templates.conditions import ConditionError
 from notify.workflows.audiences import PeopleAudience
 from notify.workflows.children import Continuing, event_entry
@@ -70,7 +70,7 @@ from notify.workflows.series import until_its_turn
 from notify.workflows.workflows import Workflows
 
 if TYPE_CHECKING:
-    from notify.telemetry.metrics import WorkerMetrics
+    from notify.runtime.telemetry.metrics import WorkerMetrics
 
 RunOutcome = Continuing | Waiting | Routed | PermanentFailure
 _NOT_STARTED: Final = RunState()

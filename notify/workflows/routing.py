@@ -6,14 +6,14 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final, NamedTuple
 
-from notify.core.history import EXCLUDING_CAUSES, Cause, HistoryEvent
-from notify.core.inbox import INBOX_CHANNEL
+from notify.core.directory.quiet_hours import deferral_text, quiet_period
+from notify.core.lifecycle.record import State
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
-from notify.core.quiet_hours import deferral_text, quiet_period
-from notify.core.record import State
-from notify.core.runs import HistoryKind
-from notify.core.times import duration_text
-from notify.ledger.runs import RunState
+from notify.core.time.times import duration_text
+from notify.core.workflows.history import EXCLUDING_CAUSES, Cause, HistoryEvent
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.core.workflows.runs import HistoryKind
+from notify.stores.ledger.runs import RunState
 from notify.templates.workflow import Workflow
 
 CLOCK_TOLERANCE: Final = 2.0

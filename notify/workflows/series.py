@@ -5,17 +5,17 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from notify.core.family import message_channel, run_id
-from notify.core.history import Cause, HistoryEvent, read_event
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import PENDING_STATES
 from notify.core.outcomes import Waiting
-from notify.core.record import State
-from notify.core.runs import EVENT, PERSON, HistoryKind
-from notify.core.sequences import PlannedStep, SequencePlan
-from notify.core.status import PENDING_STATES
-from notify.core.times import read_time
-from notify.ledger import LedgerEntry
-from notify.ledger.cancellations import AcceptedAs, selectors
+from notify.core.time.times import read_time
+from notify.core.workflows.history import Cause, HistoryEvent, read_event
+from notify.core.workflows.runs import EVENT, PERSON, HistoryKind
+from notify.core.workflows.sequences import PlannedStep, SequencePlan
 from notify.stores import Stores
+from notify.stores.ledger import LedgerEntry
+from notify.stores.ledger.cancellations import AcceptedAs, selectors
 from notify.workflows.evaluation import Evaluation
 
 # A step stops waiting so long before it would expire or be given up.

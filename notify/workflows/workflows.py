@@ -10,9 +10,9 @@ from typing import Final, TypeVar
 
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.runs import require_workflow
-from notify.loop import Lock, in_thread
+from notify.runtime.loop import Lock, in_thread
+from notify.runtime.telemetry.logs import recurring
 from notify.stores.template_versions import TemplateVersions
-from notify.telemetry.logs import recurring
 from notify.templates import Template, Templates
 from notify.templates.directory import READ_AGAIN_AFTER
 from notify.templates.folder import WORKFLOW, read_sources

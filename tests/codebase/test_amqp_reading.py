@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 from pika.frame import Body, Header, Heartbeat, Method
 
 from notify import Notification
-from notify.broker.pika_internals import MessageProperties
 from notify.core.message import Envelope, encode
-from notify.worker.amqp_internals import read_arrived, read_properties
+from notify.stores.broker.amqp_internals import read_arrived, read_properties
+from notify.stores.broker.pika_internals import MessageProperties
 
 CHANNELS = (1, 7)
 CONSUMERS = ("", "tag", "größer")
@@ -107,7 +107,7 @@ def read_by_us(frames, read_size):
     with (
         consumer() as (connection, server, found),
         patch.dict(PROPERTY_CLASSES, {60: read_properties}),
-        patch("notify.worker.amqp_internals._READ_SIZE", read_size),
+        patch("notify.stores.broker.amqp_internals._READ_SIZE", read_size),
     ):
         server.sendall(b"".join(frames))
         while read_arrived(connection):

@@ -12,55 +12,73 @@ import pytest
 
 from notify.core import labels
 from notify.core.placeholders import AUDIENCE_RECIPIENT, ENDPOINT_HOST, callback_host
-from tests.support.source_code import MODULES, PACKAGE, ROOMS, imports, nodes, third_parties, tree
+from tests.support.source_code import (
+    MODULES,
+    OWN_PACKAGES,
+    PACKAGE,
+    ROOMS,
+    imports,
+    nodes,
+    room,
+    third_parties,
+    tree,
+)
 
 # Programs beside the pipeline: they know its errors and nothing else of it.
 BESIDE = ("notify.local.servers", "notify.testing.sandbox")
 
 OWNERS = {
     "aiosmtpd": {"testing", "web"},
-    "alembic": {"archive"},
-    "amqp": {"worker"},
+    "alembic": {"stores.archive"},
+    "amqp": {"stores.broker", "worker"},
     "babel": {"config", "templates"},
     "botocore": {"providers"},
-    "celery": {"worker", "schedules"},
+    "celery": {"stores.broker", "worker", "schedules"},
     "certifi": {"providers"},
-    "chardet": {"mail", "tables"},
+    "chardet": {"formats.mail", "formats.tables"},
     "click": {"cli"},
     "cronsim": {"config", "schedules"},
     "cryptography": {"config", "providers", "testing", "web"},
     "css_inline": {"templates"},
     "fastapi": {"local", "web"},
-    "greenlet": {"loop"},
-    "idna": {"recipients", "providers"},
+    "greenlet": {"runtime.loop"},
+    "idna": {"formats.recipients", "providers"},
     "jinja2": {"templates", "web"},
     "jwt": {"providers"},
-    "kombu": {"worker"},
+    "kombu": {"stores.broker", "worker"},
     "markdown_it": {"web"},
     "markupsafe": {"templates", "web"},
-    "opentelemetry": {"telemetry"},
-    "phonenumbers": {"recipients"},
-    "pika": {"broker", "archiver"},
-    "prometheus_client": {"telemetry"},
+    "opentelemetry": {"runtime.telemetry"},
+    "phonenumbers": {"formats.recipients"},
+    "pika": {"stores.broker", "archiver"},
+    "prometheus_client": {"runtime.telemetry"},
     "publicsuffixlist": {"templates"},
-    "psycopg": {"archive"},
+    "psycopg": {"stores.archive"},
     "pycurl": {"providers"},
-    "pydantic": {"config", "templates", "schedules", "upgrade", "operations", "web", "cli"},
+    "pydantic": {
+        "config",
+        "templates",
+        "schedules",
+        "maintenance.upgrade",
+        "operations",
+        "web",
+        "cli",
+    },
     "pydantic_core": {"config", "templates", "schedules"},
-    "python_calamine": {"tables"},
+    "python_calamine": {"formats.tables"},
     "redbeat": {"schedules"},
-    "redis": {"redis_client", "schedules"},
-    "requests": {"broker"},
-    "rich": {"local", "drills", "cli"},
-    "sqlalchemy": {"archive", "batches", "upgrade"},
-    "standardwebhooks": {"providers", "drills"},
+    "redis": {"stores.redis", "schedules"},
+    "requests": {"stores.broker"},
+    "rich": {"local", "notify_drills", "cli"},
+    "sqlalchemy": {"stores.archive", "batches", "maintenance.upgrade"},
+    "standardwebhooks": {"providers", "notify_drills"},
     "starlette": {"web"},
-    "tenacity": {"archive", "broker", "delivery", "loop"},
+    "tenacity": {"stores.archive", "stores.broker", "delivery", "runtime.loop"},
     "tomlkit": {"config"},
     "tzdata": {"config"},
     "uvicorn": {"web"},
-    "webencodings": {"mail"},
-    "xlrd": {"tables"},
+    "webencodings": {"formats.mail"},
+    "xlrd": {"formats.tables"},
 }
 # Values and decisions: the standard library, and each other.
 PURE = ("errors", "core")
@@ -69,12 +87,8 @@ PURE = ("errors", "core")
 @cache
 def own_imports(module: str) -> frozenset[str]:
     """The modules of ours that it imports."""
-    ours = {name for name in imports(module) if name.split(".")[0] == "notify"}
+    ours = {name for name in imports(module) if name.split(".")[0] in OWN_PACKAGES}
     return frozenset(name if name in MODULES else name.rpartition(".")[0] for name in ours)
-
-
-def room(module: str) -> str:
-    return module.split(".")[1]
 
 
 def edges() -> Iterator[tuple[str, str]]:
@@ -85,6 +99,12 @@ def edges() -> Iterator[tuple[str, str]]:
 
 def test_every_room_has_its_place() -> None:
     assert {room(module) for module in MODULES if module != "notify"} == set(ROOMS)
+
+
+@pytest.mark.parametrize("group", ["formats", "runtime", "stores", "maintenance"])
+def test_every_part_of_a_group_has_its_place(group: str) -> None:
+    parts = {f"{group}.{path.parent.name}" for path in PACKAGE.glob(f"{group}/*/__init__.py")}
+    assert parts == {each for each in ROOMS if each.startswith(f"{group}.")}
 
 
 def test_nobody_imports_the_public_surface() -> None:
@@ -131,9 +151,9 @@ def test_the_values_need_the_standard_library_only() -> None:
 
 
 def test_the_archive_talks_to_sql_only() -> None:
-    others = {"broker", "redis_client", "directory", "ledger", "limits"}
+    others = {f"stores.{each}" for each in ("broker", "redis", "directory", "ledger", "limits")}
     assert [
-        pair for pair in edges() if room(pair[0]) == "archive" and room(pair[1]) in others
+        pair for pair in edges() if room(pair[0]) == "stores.archive" and room(pair[1]) in others
     ] == []
 
 

@@ -11,10 +11,10 @@ from tests.support.source_code import MODULES, PACKAGE, tree
 TRANSLATORS = {
     "config.cron",
     "config.toml_files",
-    "recovery.backup.redis_snapshot",
-    "redis_client.connection",
-    "redis_client.rewriting",
-    "tables.workbooks",
+    "maintenance.recovery.backup.redis_snapshot",
+    "stores.redis.connection",
+    "stores.redis.rewriting",
+    "formats.tables.workbooks",
 }
 READING = {
     *("startswith", "endswith", "removeprefix", "removesuffix", "replace", "find", "index"),

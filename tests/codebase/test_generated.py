@@ -1,6 +1,6 @@
 """The files that ``ops/generate`` writes are current.
 
-``operations/manual/test_reference.py`` checks the reference pages.
+``tests/ops/manual/test_reference.py`` checks the reference pages.
 """
 
 import json
@@ -13,7 +13,7 @@ OPS = ROOT / "ops"
 
 
 def test_the_openapi_document_is_current():
-    document = run_path(str(OPS / "reference/openapi_document.py"))["document"]()
+    document = run_path(str(OPS / "dev/reference/openapi_document.py"))["document"]()
     is_current = document == (OPS / "openapi.json").read_text(encoding="utf-8")
     assert is_current, (
         "The API has changed: run ops/generate, and read the diff of ops/openapi.json."
@@ -22,7 +22,7 @@ def test_the_openapi_document_is_current():
 
 
 def test_the_dashboards_are_current():
-    script = run_path(str(OPS / "grafana/build.py"))
+    script = run_path(str(OPS / "dev/dashboards.py"))
     generated = {name: script["text_of"](value) for name, value in script["dashboards"]().items()}
     stored = {path.name: path.read_text(encoding="utf-8") for path in OPS.glob("grafana/*.json")}
     stale = sorted(name for name in generated | stored if generated.get(name) != stored.get(name))

@@ -1,12 +1,12 @@
 """The pages for contributors show every package and folder of tests, and name nothing else."""
 
+import ast
 import re
 from pathlib import Path
 
 import pytest
 
-import notify.core
-from tests.support.source_code import MODULES, PACKAGE, ROOMS, ROOT
+from tests.support.source_code import PACKAGE, ROOMS, ROOT, tree
 
 MAP = PACKAGE / "README.md"
 TESTS = ROOT / "tests"
@@ -33,12 +33,17 @@ def first_column(page: Path, section: str) -> list[str]:
 
 
 def test_the_map_lists_the_packages_in_their_order() -> None:
-    assert first_column(MAP, "Packages") == [room for room in ROOMS if room != "__main__"]
+    packages = dict.fromkeys(room.partition(".")[0] for room in ROOMS if room != "__main__")
+    parts = [room for room in ROOMS if "." in room]
+    listed = first_column(MAP, "Packages")
+    assert [name for name in listed if "." not in name] == [*packages]
+    assert [name for name in listed if "." in name] == parts
 
 
 def test_the_map_links_to_the_page_of_each_package() -> None:
-    linked = set(re.findall(r"\]\((\w+)/README\.md\)", read(MAP)))
-    assert linked == {page.parent.name for page in PACKAGE.glob("*/README.md")}
+    linked = set(re.findall(r"\]\(([\w/]+)/README\.md\)", read(MAP)))
+    pages = *PACKAGE.glob("*/README.md"), *PACKAGE.glob("*/*/README.md")
+    assert linked == {str(page.parent.relative_to(PACKAGE)) for page in pages}
 
 
 def test_each_invariant_names_a_test_of_a_guarantee() -> None:
@@ -47,9 +52,14 @@ def test_each_invariant_names_a_test_of_a_guarantee() -> None:
     assert [name for file, name in named if f"\ndef {name}(" not in read(ROOT / file)] == []
 
 
-def test_the_index_of_core_lists_each_module() -> None:
-    modules = {name.removeprefix("notify.core.") for name in MODULES if "notify.core." in name}
-    assert set(re.findall(r"``(\w+)``", notify.core.__doc__)) == modules
+@pytest.mark.parametrize(
+    "index", sorted(PACKAGE.glob("core/**/__init__.py")), ids=lambda path: path.parent.name
+)
+def test_each_index_of_core_lists_its_modules(index) -> None:
+    package = ".".join(index.parent.relative_to(ROOT).parts)
+    names = {path.stem for path in index.parent.iterdir() if path.suffix in ("", ".py")}
+    listed = set(re.findall(r"``(\w+)``", ast.get_docstring(tree(package))))
+    assert listed == names - {"__init__", "__pycache__"}
 
 
 def test_every_folder_of_tests_is_explained() -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from notify.broker.topology import Policy, build
 from notify.cli.main import cli
+from notify.stores.broker.topology import Policy, build
 
 ROOT = Path(__file__).parents[2]
 TOPOLOGY = build([("sms", "normal"), ("inbox", "normal")], [1], 10, replies=True)

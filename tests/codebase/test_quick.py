@@ -25,12 +25,12 @@ GUARANTEES = {
     "A provider outage": ("delivery/end_to_end/test_failover", "an_outage_of_the_first"),
     "Refusals of other": ("delivery/isolation/test_refusals", "an_urgent_message_passes"),
     "A failing or [slow]": ("delivery/end_to_end/test_receivers", "who_asks_for_patience"),
-    "A single notification": ("delivery/worker/test_bulk", "a_single_one_does_not_wait"),
-    "A [schedule]": ("intake/schedules/test_firing", "it_is_fired_once"),
-    "Each occurrence": ("intake/schedules/test_giving_up", "missed_occurrences_get_a_record"),
+    "A single notification": ("worker/test_bulk", "a_single_one_does_not_wait"),
+    "A [schedule]": ("schedules/test_firing", "it_is_fired_once"),
+    "Each occurrence": ("schedules/test_giving_up", "missed_occurrences_get_a_record"),
     "A [broadcast]": ("workflows/topics/test_broadcasts", "each_person_gets_one_run"),
     "An [event]": ("workflows/endpoints/test_events", "each_endpoint_that_wants"),
-    "A replay": ("intake/batches/test_replay_kills", "it_is_killed_again"),
+    "A replay": ("batches/test_replay_kills", "it_is_killed_again"),
     "A notification has one": ("delivery/end_to_end/test_record", "what_was_sent_refused"),
     "A receipt": ("providers/receipts/test_storing", "early_late_and_doubled"),
     "Each status change": ("providers/receipts/test_whole_way", "callbacks_wait_for_rabbitmq"),
@@ -45,7 +45,7 @@ GUARANTEES = {
 OTHERS = {
     "the ledger's state machine": ("stores/ledger/test_sequences", "any_sequence"),
     "changes during a wait": ("workflows/changes/test_matrix", "a_change_has_one_result"),
-    "a lost store": ("operations/recovery/test_endings", "only_a_notification"),
+    "a lost store": ("maintenance/recovery/test_endings", "only_a_notification"),
     "scopes": ("interfaces/web/test_scopes", "a_route_needs_its_scope"),
     "wrong keys": ("interfaces/web/test_scopes", "no_route_accepts"),
     "receipts' signatures": ("providers/receipts/test_signatures", "only_the_right_signature"),
@@ -56,7 +56,7 @@ OTHERS = {
     "webhooks": ("providers/webhooks/test_standard_webhooks", "signatures_of_other"),
     "links": ("config/test_link_tokens", "a_changed_token"),
     "callbacks": ("interfaces/light_client/test_without_notify", "a_forged_old"),
-    "the reference": ("operations/manual/test_reference", "the_pages_are_up_to_date"),
+    "the reference": ("ops/manual/test_reference", "the_pages_are_up_to_date"),
 }
 SAMPLES = {
     "test_single.py": """

@@ -8,11 +8,11 @@ from itertools import product
 import pytest
 from notify_client.outbox.store import LEASE_TABLE, ROWS_TABLE
 
-from notify.archive.old_tables import _NAMES as TABLES_OF_0_1
-from notify.archive.schema import METADATA
-from notify.broker import topology
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
+from notify.stores.archive.old_tables import _NAMES as TABLES_OF_0_1
+from notify.stores.archive.schema import METADATA
+from notify.stores.broker import topology
 from tests.support.source_code import PACKAGE, ROOT
 from tests.support.stored_state import (
     FORMS,
@@ -50,7 +50,8 @@ def test_the_rows_for_rabbitmq_are_the_declared_queues_and_those_of_a_workers_co
     declared = topology.build(
         [*product(CHANNELS, PRIORITIES)], [1, 60], 3, replies=True, content=True
     ).queues
-    source = "".join(path.read_text(encoding="utf-8") for path in PACKAGE.glob("worker/*.py"))
+    files = *PACKAGE.glob("worker/*.py"), PACKAGE / "stores/broker/kombu_internals.py"
+    source = "".join(path.read_text(encoding="utf-8") for path in files)
     temporary = [re.sub(r"\{.*?\}", "x", e) for e in re.findall(r'\bQueue\(\s*f"(.+?)"', source)]
     found = {e: name_for("RabbitMQ", e) for e in (*(queue.name for queue in declared), *temporary)}
     assert [queue for queue, name in found.items() if name is None] == [], ADD_A_ROW

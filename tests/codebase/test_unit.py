@@ -120,7 +120,7 @@ def test_the_guard_reaches_the_forks_of_this_suite(tmp_path):
         "codebase/test_dependencies.py",
         "codebase/test_generated.py",
         "codebase/test_maps.py",
-        "operations/manual/test_reference.py",
+        "ops/manual/test_reference.py",
     ],
 )
 def test_the_rules_of_the_repository_are_checked_in_both_short_runs(name):

@@ -8,10 +8,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify import Schedules
-from notify.archive import SCHEMA, DeadLetterStore
-from notify.archive.copying import copy_archive
 from notify.errors import InvalidInput
-from notify.exporter.heartbeat import heartbeat
+from notify.maintenance.exporter.heartbeat import heartbeat
+from notify.stores.archive import SCHEMA, DeadLetterStore
+from notify.stores.archive.copying import copy_archive
 from tests.support.archive.schema import describe
 from tests.support.release_data import DATABASES, load, notification_in
 from tests.support.waiting import eventually

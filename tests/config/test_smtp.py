@@ -8,8 +8,8 @@ import pytest
 
 from notify.config.server_certificate import read_certificate
 from notify.config.web import SmtpSettings
-from notify.doctor.api import check_certificate
 from notify.errors import ConfigError
+from notify.maintenance.doctor.api import check_certificate
 from tests.support.providers.peers import make_certificate
 
 pytestmark = pytest.mark.needs_program

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from notify.core.attachments import MAX_ATTACHMENTS, Attachment
+from notify.core.fields.attachments import MAX_ATTACHMENTS, Attachment
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from tests.support.notifications import CREATED, VALID, make

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify.core.labels import BROADCAST_LABEL, PERSON_LABEL, RUN_LABEL
-from notify.ledger.cancellations import AcceptedAs, Cancellation
+from notify.stores.ledger.cancellations import AcceptedAs, Cancellation
 
 
 def at(minute):

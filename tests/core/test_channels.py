@@ -5,7 +5,6 @@ import re
 
 import pytest
 
-from notify.broker.topology import work_queue
 from notify.config import PROCESSES
 from notify.config.settings import MetricsSettings
 from notify.core.channels import (
@@ -15,8 +14,9 @@ from notify.core.channels import (
     PREFERENCE_CHANNELS,
 )
 from notify.core.notification import PRIORITIES, Notification
+from notify.formats.recipients import channel_of
 from notify.operations.people.people_files import COLUMNS
-from notify.recipients import channel_of
+from notify.stores.broker.topology import work_queue
 from tests.support.source_code import ROOT
 
 PORTS = {

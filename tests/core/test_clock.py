@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.core.clock import SiteClock
+from notify.core.time.clock import SiteClock
 
 
 class Host:

@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from notify import InvalidNotification, Notification
-from notify.core.exact_json import ascii_json
 from notify.core.notification import check_size
-from notify.core.untrusted_json import read_json
+from notify.core.text.exact_json import ascii_json
+from notify.core.text.untrusted_json import read_json
 
 NUMBERS = st.from_regex(r"-?[1-9][0-9]{0,20}(\.[0-9]{1,20})?([eE][-+]?[0-9]{1,2})?", fullmatch=True)
 STRINGS = st.text('1.5e"\\é', max_size=6).map(json.dumps)

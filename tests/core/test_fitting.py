@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.core.conditions import Conditions
-from notify.core.fitting import largest_fitting, shortened
+from notify.core.fields.fitting import largest_fitting, shortened
 from notify.core.labels import CONDITIONS_LABEL, PERSON_LABEL
+from notify.core.workflows.conditions import Conditions
 from notify.errors import InvalidNotification
 
 LINK = "https://example.com/" + "a" * 100

@@ -9,9 +9,9 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from notify import Notification
-from notify.core import mime
+from notify.core.fields import mime
 from notify.errors import InvalidNotification
-from notify.mail.short_lines import with_short_lines
+from notify.formats.mail.short_lines import with_short_lines
 
 pytestmark = pytest.mark.unit
 

@@ -11,9 +11,9 @@ import pytest
 from notify.core import deadletter
 from notify.core.message import TASK, decode
 from notify.core.notification import Notification
-from notify.core.untrusted_json import MAX_JSON_DEPTH, TooDeep, read_json
+from notify.core.text.untrusted_json import MAX_JSON_DEPTH, TooDeep, read_json
 from notify.errors import InvalidNotification
-from notify.worker.amqp_internals import read_properties
+from notify.stores.broker.amqp_internals import read_properties
 from tests.support.notifications import CREATED
 
 HOOK: dict[str, Any] = {"channel": "webhook", "recipient": "https://example.com/hook"}

@@ -6,8 +6,8 @@ from itertools import groupby
 import pytest
 
 from notify.config.users import hash_password
-from notify.core.keywords import find_keyword
-from notify.core.normal_forms import normalized
+from notify.core.directory.keywords import find_keyword
+from notify.core.text.normal_forms import normalized
 from notify.operations.privacy.subject import parse_person
 
 NORMALIZE = unicodedata.normalize

@@ -2,9 +2,9 @@
 
 import pytest
 
+from notify.core.directory.person import Person, check_to, person_key
+from notify.core.fields.recipient_syntax import person_id_problem
 from notify.core.notification import Notification
-from notify.core.person import Person, check_to, person_key
-from notify.core.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification
 from notify.testing import FakeClient
 from tests.support.directory.person_ids import IDS, NOT_IDS, PADDED

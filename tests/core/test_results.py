@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.core.history import ALWAYS, HistoryEvent
-from notify.core.record import Result, State
-from notify.core.results import MemberStatus, RunFacts, judge_run, without_record
+from notify.core.lifecycle.record import Result, State
+from notify.core.workflows.history import ALWAYS, HistoryEvent
+from notify.core.workflows.results import MemberStatus, RunFacts, judge_run, without_record
 
 
 def outcome(id, text):

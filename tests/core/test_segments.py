@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.core.segments import Segments, count
+from notify.core.fields.segments import Segments, count
 
 # TS 23.038, 6.2.1, row by row; place 0x1b is the escape.
 TABLE = (

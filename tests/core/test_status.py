@@ -4,10 +4,16 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive.ids import RecordState
-from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
-from notify.core.record import State
-from notify.core.status import Ending, Progress, StatusEvidence, derive_state, may_have_arrived
+from notify.core.lifecycle.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import (
+    Ending,
+    Progress,
+    StatusEvidence,
+    derive_state,
+    may_have_arrived,
+)
+from notify.stores.archive.ids import RecordState
 
 NOW = datetime(2027, 3, 1, tzinfo=UTC)
 EARLIER = NOW - timedelta(days=30)

@@ -8,9 +8,9 @@ from pydantic import TypeAdapter, ValidationError
 
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
+from notify.formats.recipients import normalise_phone
 from notify.providers.email.smtp_replies import SmtpStage, readable, refusal
 from notify.providers.redaction import excerpt, private_to
-from notify.recipients import normalise_phone
 from notify.templates.variables import VariableType
 from tests.support.plugins.budgets import check_budget
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.core.segments import TRANSLITERATIONS, character_name, count, prepare_text
+from notify.core.fields.segments import TRANSLITERATIONS, character_name, count, prepare_text
 
 # text, and how it is written where that is wanted
 WRITTEN = [

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.config.profiles import CodeRule, shipped, shipped_names
-from notify.core.attachments import Attachment
+from notify.core.fields.attachments import Attachment
 from notify.core.outcomes import FaultScope, Retry, RetryPolicy, decide
 from notify.providers.email.smtp_replies import may_concern_connection, refusal
 from notify.providers.explanations import explain

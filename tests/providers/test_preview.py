@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from notify.config import AttachmentSettings
-from notify.core.attachments import Attachment
+from notify.core.fields.attachments import Attachment
 from notify.core.outcomes import PermanentFailure
 from notify.errors import ConfigError
 from notify.providers import build_provider

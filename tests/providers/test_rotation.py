@@ -25,7 +25,7 @@ from notify.config.callbacks import CallbackSettings
 from notify.config.providers import EndpointProvider, ProfileProvider, PythonProvider
 from notify.config.receipts import ReceiptScope
 from notify.config.secrets import credentials_of
-from notify.core.endpoints import SIGNED, Credentials, new_secret
+from notify.core.directory.endpoints import SIGNED, Credentials, new_secret
 from notify.core.notification import Notification
 from notify.core.outcomes import (
     PARTLY_ACCEPTED,

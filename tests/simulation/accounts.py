@@ -10,13 +10,13 @@ from itertools import count
 from types import SimpleNamespace
 
 from notify import Notification, People
-from notify.archive.erasing import _SCRYPT_COST
-from notify.broker.topology import RECEIPTS
 from notify.client import DatedClient
+from notify.core.directory.replies import Reply, encode_reply
 from notify.core.outcomes import FaultScope, Reason, TemporaryFailure
-from notify.core.replies import Reply, encode_reply
 from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.tenants import Tenants
+from notify.stores.archive.erasing import _SCRYPT_COST
+from notify.stores.broker.topology import RECEIPTS
 from tests.simulation.aims import Aim
 from tests.simulation.beats import Arrivals
 from tests.simulation.processes import Worker
@@ -97,7 +97,7 @@ class AccountSite(Site):
 
     def _shortcuts(self):
         return super()._shortcuts() | {
-            "notify.archive.erasing._SCRYPT_COST": _SCRYPT_COST | {"n": 16}
+            "notify.stores.archive.erasing._SCRYPT_COST": _SCRYPT_COST | {"n": 16}
         }
 
     def _calls(self):

@@ -3,9 +3,9 @@
 from collections import defaultdict
 from types import SimpleNamespace
 
-from notify.loop import Flag
+from notify.runtime.loop import Flag
+from notify.runtime.telemetry.metrics import BeatMetrics
 from notify.schedules.beat.scheduler import Scheduler, beat_app
-from notify.telemetry.metrics import BeatMetrics
 from tests.simulation.aims import Aim
 from tests.simulation.scheduler import Process
 from tests.simulation.site import Site

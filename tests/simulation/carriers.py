@@ -2,10 +2,10 @@
 
 from datetime import timedelta
 
-from notify.broker.topology import RECEIPTS
+from notify.core.directory.replies import Reply, encode_reply
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState, encode_receipt
 from notify.core.outcomes import Reason
-from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
-from notify.core.replies import Reply, encode_reply
+from notify.stores.broker.topology import RECEIPTS
 from tests.simulation.observer import Receipt
 from tests.simulation.routes import numbers_on
 

@@ -2,19 +2,19 @@
 
 from collections import Counter, defaultdict
 
+from notify.core.directory.person import person_key
 from notify.core.family import parent_id
-from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.labels import UNTIL_LABEL
+from notify.core.lifecycle.record import Result, State
+from notify.core.lifecycle.status import SENT_STATES
 from notify.core.outcomes import Reason
-from notify.core.person import person_key
-from notify.core.record import Result, State
-from notify.core.runs import HistoryKind
-from notify.core.status import SENT_STATES
-from notify.drills.result_comparison import ObservedResult, take_result_account
-from notify.drills.status_account import ObservedStatus, take_status_account
-from notify.drills.status_evidence import count_reached, family_ids, observe_family
+from notify.core.workflows.history import Cause
+from notify.core.workflows.runs import HistoryKind
 from notify.lookup.status import look_up
+from notify_drills.result_comparison import ObservedResult, take_result_account
+from notify_drills.status_account import ObservedStatus, take_status_account
+from notify_drills.status_evidence import count_reached, family_ids, observe_family
 
 UNSENT = {State.SKIPPED, State.CANCELLED, State.FAILED}
 LEAVES = (Kind.PLAIN, Kind.MESSAGE, Kind.DELIVERY)

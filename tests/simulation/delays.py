@@ -6,7 +6,7 @@ had the message, or every provider that may send it. Times are pairs of a beginn
 
 from functools import reduce
 
-from notify.ledger.worker_notes import RENEW_EVERY
+from notify.stores.ledger.worker_notes import RENEW_EVERY
 from tests.simulation.observer import LEASE
 from tests.simulation.routes import providers_for
 from tests.simulation.servers import AWAITED_FOR

@@ -8,8 +8,8 @@ from itertools import combinations
 
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.labels import UNTIL_LABEL
-from notify.core.receipts import ReceiptState
-from notify.ledger.worker_notes import RENEW_EVERY
+from notify.core.lifecycle.receipts import ReceiptState
+from notify.stores.ledger.worker_notes import RENEW_EVERY
 from tests.simulation.delays import PATIENCE, unexplained_wait
 from tests.simulation.model import IN_QUIET_HOURS, NO_EXCUSES
 from tests.simulation.routes import PERSONAL_CHANNELS

@@ -10,15 +10,15 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify import Endpoints, Notification, Tenants, Topics
-from notify.archive import DeadLetterFilter
 from notify.batches.replay_rules import ReplayRequest
+from notify.core.directory.person import person_key
 from notify.core.family import ancestor_ids, delivery_id, message_id, run_id
 from notify.core.kinds import Kind
 from notify.core.labels import APPLICATION_LABEL
-from notify.core.person import person_key
 from notify.errors import NotFound
 from notify.operations.tenants.endpoint_resending import resend
 from notify.schedules.failed.replaying import replays_on
+from notify.stores.archive import DeadLetterFilter
 from notify.testing.sandbox import Answer
 from tests.simulation.model import LETTERS, Model, ModelPerson, Target, Version, application_of
 from tests.support.workflows.people_site import Someone, write_workflow

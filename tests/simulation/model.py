@@ -11,11 +11,11 @@ from itertools import count
 from typing import NamedTuple
 
 from notify.core.channels import PHONE_CHANNELS
+from notify.core.directory.person import person_key
+from notify.core.directory.quiet_hours import quiet_period
 from notify.core.family import ancestor_ids, run_id
 from notify.core.kinds import Kind
 from notify.core.labels import UNTIL_LABEL
-from notify.core.person import person_key
-from notify.core.quiet_hours import quiet_period
 from tests.simulation.consent import Consent
 
 IN_QUIET_HOURS = "sent in quiet hours"

@@ -15,7 +15,7 @@ MUTANTS = {
         "notify.worker.queue", "while self._needs_copy(envelope, reason):", "while False:"
     ),
     "an-evaluation-is-an-attempt": Mutant(
-        "notify.core.status", "and not is_interruption(attempt, each.kind)", ""
+        "notify.core.lifecycle.status", "and not is_interruption(attempt, each.kind)", ""
     ),
     "busy-is-a-duplicate": Mutant(
         "notify.delivery.claiming", "if isinstance(claim, Busy):", "if False:"
@@ -24,12 +24,12 @@ MUTANTS = {
         "notify.delivery.claiming", "if time.monotonic() - since >", "if 0 >"
     ),
     "expired-lease-is-granted": Mutant(
-        "notify.ledger.scripts",
+        "notify.stores.ledger.scripts",
         "if released then",
         "if released or tonumber(lease_until) <= now then",
     ),
     "unpublished-step-is-forgotten": Mutant(
-        "notify.ledger.scripts", "if unpublished then return {", "if false then return {"
+        "notify.stores.ledger.scripts", "if unpublished then return {", "if false then return {"
     ),
     "step-is-marked-before-its-publish": Mutant(
         "notify.delivery.step_publisher",
@@ -47,7 +47,9 @@ MUTANTS = {
         "notify.workflows.router", "self._publish_step(evaluation, each)", "pass"
     ),
     "a-lost-send-is-redelivered": Mutant(
-        "notify.ledger.scripts", "if redelivered ~= '1' then return end", "if true then return end"
+        "notify.stores.ledger.scripts",
+        "if redelivered ~= '1' then return end",
+        "if true then return end",
     ),
     "stream-is-trimmed-before-the-commit": Mutant(
         "notify.archiver.mover", "removed = self.remove(saved)", "    removed = self.remove(saved)"
@@ -55,19 +57,21 @@ MUTANTS = {
 }
 RESTART_MUTANTS = {
     "a-dead-worker-leaves-no-doubt": Mutant(
-        "notify.ledger.scripts", "if is_overdue then set(", "if false then set("
+        "notify.stores.ledger.scripts", "if is_overdue then set(", "if false then set("
     ),
     "no-message-waits-for-the-workers": Mutant(
-        "notify.ledger.scripts", "or open and known_at < open and 'open' or nil", "or nil"
+        "notify.stores.ledger.scripts", "or open and known_at < open and 'open' or nil", "or nil"
     ),
     "a-lost-retry-is-sent-again": Mutant(
-        "notify.ledger.scripts", "if not doubt then return grant(", "if true then return grant("
+        "notify.stores.ledger.scripts",
+        "if not doubt then return grant(",
+        "if true then return grant(",
     ),
     "a-lost-second-try-is-sent-again": Mutant(
-        "notify.ledger.scripts", "doubt_about(sent[5], intact_since)", "nil"
+        "notify.stores.ledger.scripts", "doubt_about(sent[5], intact_since)", "nil"
     ),
     "every-restart-counts": Mutant(
-        "notify.ledger.scripts", "local is_overdue = false", "local is_overdue = is_new"
+        "notify.stores.ledger.scripts", "local is_overdue = false", "local is_overdue = is_new"
     ),
 }
 # These bugs may show without any fault in a process or a server.
@@ -98,7 +102,9 @@ RULE_MUTANTS = {
         "fromtimestamp(step.ends_at - 60, UTC)",
     ),
     "a-receipt-ends-no-run": Mutant(
-        "notify.ledger.runs", "delivered in receipts]", "delivered in receipts if not delivered]"
+        "notify.stores.ledger.runs",
+        "delivered in receipts]",
+        "delivered in receipts if not delivered]",
     ),
     "a-fallback-is-late": Mutant(
         "notify.workflows.routing", "end = step.ends_at + (", "end = step.ends_at + 30 + ("
@@ -109,7 +115,7 @@ RULE_MUTANTS = {
         "elif now < end and State.SENT not in states:",
     ),
     "a-stop-stops-nothing": Mutant(
-        "notify.directory.stop_replies", "    if reply.stop:\n", "    if False:\n"
+        "notify.stores.directory.stop_replies", "    if reply.stop:\n", "    if False:\n"
     ),
     "a-label-is-cancelled-for-all-applications": Mutant(
         "notify.web.api.tracking", 'value=f"{key.name}:{label[0]}"', "value=label[0]"
@@ -126,37 +132,43 @@ RULE_MUTANTS = {
         "{name: own['code'] for own in [self._evaluation.variables] for name in own},",
     ),
     "callbacks-go-to-one-application": Mutant(
-        "notify.core.callbacks", "{callback_host(name)}", "{callback_host('shop')}"
+        "notify.core.lifecycle.callbacks", "{callback_host(name)}", "{callback_host('shop')}"
     ),
 }
 CONSENT_MUTANTS = {
     "any-start-lifts-a-stop": Mutant(
-        "notify.directory.stop_replies",
+        "notify.stores.directory.stop_replies",
         "if not cause.purpose or cause.source == start.provider:",
         "if True:",
     ),
     "a-start-lifts-only-its-providers-stop": Mutant(
-        "notify.directory.stop_replies", "purposes.get(start.provider) == purpose if", "False if"
+        "notify.stores.directory.stop_replies",
+        "purposes.get(start.provider) == purpose if",
+        "False if",
     ),
     "a-narrow-stop-spares-its-own-provider": Mutant(
-        "notify.directory.stop_replies", "for provider in senders", "for provider in ()"
+        "notify.stores.directory.stop_replies", "for provider in senders", "for provider in ()"
     ),
     "every-stop-stops-everything": Mutant(
-        "notify.directory.stop_replies", "scope=provider.stop_scope", 'scope="all"'
+        "notify.stores.directory.stop_replies", "scope=provider.stop_scope", 'scope="all"'
     ),
     "a-late-start-lifts-a-newer-stop": Mutant(
-        "notify.directory.stop_replies", " or cause.opted_out_at >= start.at:", ":"
+        "notify.stores.directory.stop_replies", " or cause.opted_out_at >= start.at:", ":"
     ),
 }
 RECEIPT_MUTANTS = {
     "any-provider-can-deny-a-message": Mutant(
-        "notify.core.settlement", "counts &= record.provider in (None, receipt.provider)", "pass"
+        "notify.core.lifecycle.settlement",
+        "counts &= record.provider in (None, receipt.provider)",
+        "pass",
     ),
     "a-failure-overturns-a-delivery": Mutant(
-        "notify.core.settlement", 'overturns = record.channel == "email" or', "overturns = True or"
+        "notify.core.lifecycle.settlement",
+        'overturns = record.channel == "email" or',
+        "overturns = True or",
     ),
     "a-late-delivery-counts-for-nothing": Mutant(
-        "notify.core.settlement", "and delivery_prevails(record.channel)", "and False"
+        "notify.core.lifecycle.settlement", "and delivery_prevails(record.channel)", "and False"
     ),
 }
 SECOND_TRY_MUTANTS = {
@@ -169,7 +181,7 @@ SECOND_TRY_MUTANTS = {
         "tried,",
     ),
     "a-run-falls-back-and-tries-again": Mutant(
-        "notify.core.second_tries", "return not labels or", "return True or"
+        "notify.core.lifecycle.second_tries", "return not labels or", "return True or"
     ),
     "every-priority-gets-a-second-try": Mutant(
         "notify.delivery.second_tries",
@@ -185,7 +197,7 @@ SECOND_TRY_MUTANTS = {
         "    if facts.cancelled and not facts.envelope.undelivered_by:",
     ),
     "a-block-is-an-ordinary-failure": Mutant(
-        "notify.core.receipts",
+        "notify.core.lifecycle.receipts",
         "if value or name not in _OMITTED_IF_UNSET}",
         'if name != "unwanted" and (value or name not in _OMITTED_IF_UNSET)}',
     ),
@@ -205,15 +217,15 @@ SECOND_TRY_MUTANTS = {
         "if False and _ends_second_try_unsent(",
     ),
     "a-first-delivery-is-hidden": Mutant(
-        "notify.archive.records.writing", "if len(known[record.id]) > 1 and", "if False and"
+        "notify.stores.archive.records.writing", "if len(known[record.id]) > 1 and", "if False and"
     ),
     "a-run-is-missed-before-its-second-try": Mutant(
-        "notify.archive.records.run_facts",
+        "notify.stores.archive.records.run_facts",
         "str(State.SENT)), else_",
         "str(State.UNDELIVERED)), else_",
     ),
     "a-callback-announces-no-second-try": Mutant(
-        "notify.core.callbacks", "if awaits_second_try(record):", "if False:"
+        "notify.core.lifecycle.callbacks", "if awaits_second_try(record):", "if False:"
     ),
 }
 FAILOVER_MUTANTS = {
@@ -230,7 +242,7 @@ FAILOVER_MUTANTS = {
         "notify.delivery.probes", "if may_be_lost and urgent:", "if False:"
     ),
     "silence-loses-no-messages": Mutant(
-        "notify.limits.evidence",
+        "notify.stores.limits.evidence",
         "{FailureKind.SILENCE, FailureKind.UNEXPLAINED}",
         "{FailureKind.UNEXPLAINED}",
     ),
@@ -305,12 +317,12 @@ SEQUENCE_MUTANTS = {
         "notify.schedules.ending", "if not covering(entry, in_force):", "if False:"
     ),
     "a-lost-send-at-is-not-reported": Mutant(
-        "notify.recovery.lost_send_ats",
+        "notify.maintenance.recovery.lost_send_ats",
         "if missing := _without_entry(others, schedules, stores):",
         "if missing := {}:",
     ),
     "a-copy-brings-back-what-was-sent": Mutant(
-        "notify.recovery.schedules",
+        "notify.maintenance.recovery.schedules",
         "if record and is_own and record.state is not State.CANCELLED:",
         "if False:",
     ),
@@ -328,10 +340,12 @@ ACCOUNT_MUTANTS = {
         "notify.delivery.own_accounts", "if queued_at <= each.deleted_at:", "if False:"
     ),
     "a-corrected-account-stays-failing": Mutant(
-        "notify.directory.accounts", "if old.changed_at ~= new.changed_at then", "if false then"
+        "notify.stores.directory.accounts",
+        "if old.changed_at ~= new.changed_at then",
+        "if false then",
     ),
     "tenants-share-a-breaker": Mutant(
-        "notify.directory.tenants", "account-health:{id}", "account-health:"
+        "notify.stores.directory.tenants", "account-health:{id}", "account-health:"
     ),
 }
 MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS | SEQUENCE_MUTANTS | CODE_MUTANTS

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from notify.core.channels import has_phone_numbers
+from notify.core.directory.person import person_key
 from notify.core.kinds import PARENT_KINDS, Kind
-from notify.core.person import person_key
-from notify.ledger import scripts
+from notify.stores.ledger import scripts
 from tests.simulation.scheduler import Process
 from tests.simulation.servers import Queued
 

@@ -15,12 +15,12 @@ from notify.archiver.second_tries import SecondTryRelay
 from notify.archiver.settling import ReceiptArchive
 from notify.archiver.streaks import ReceiptResults
 from notify.archiver.withdrawals import Withdrawals
-from notify.broker.topology import DEAD, INBOX, RECEIPTS
 from notify.delivery.health import Consuming
 from notify.errors import PublishError, Unavailable
-from notify.ledger.worker_notes import RENEW_EVERY
-from notify.loop import Flag
-from notify.recovery.steps import restore_redis
+from notify.maintenance.recovery.steps import restore_redis
+from notify.runtime.loop import Flag
+from notify.stores.broker.topology import DEAD, INBOX, RECEIPTS
+from notify.stores.ledger.worker_notes import RENEW_EVERY
 from notify.worker.assembly import PipelineFactory
 from notify.worker.queue import WorkQueue
 from tests.simulation.scheduler import Process

@@ -4,9 +4,9 @@ import math
 
 from notify.core.channels import has_phone_numbers
 from notify.core.kinds import PARENT_KINDS, Kind
+from notify.core.lifecycle.record import Result, State
 from notify.core.outcomes import Reason
-from notify.core.record import Result, State
-from notify.drills.status_evidence import family_ids
+from notify_drills.status_evidence import family_ids
 from tests.simulation.comparison import Comparison
 from tests.simulation.observer import LEASE
 from tests.simulation.routes import callbacks_of

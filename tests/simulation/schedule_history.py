@@ -13,10 +13,10 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from notify import People, Schedules, Topics
-from notify.archive import DeadLetterFilter
 from notify.batches.replay_rules import ReplayRequest
 from notify.errors import InvalidInput, NotFound
 from notify.schedules.failed.replaying import replays_on
+from notify.stores.archive import DeadLetterFilter
 from tests.simulation.schedule_model import QUIET, Rules, ScheduleModel, TopicModel
 from tests.support.workflows.people_site import write_workflow
 

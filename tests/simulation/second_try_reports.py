@@ -1,7 +1,7 @@
 """Checks that the status, the dead letters and the callbacks tell one story of both tries."""
 
 from notify.core.family import parent_id
-from notify.core.record import Result, State
+from notify.core.lifecycle.record import Result, State
 from tests.simulation.second_tries import is_eligible
 
 _FIRST_FAILURE = State.UNDELIVERED, 1

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from notify import Schedules
 from notify.client import DatedClient
 from notify.config.api_keys import ApiKey
-from notify.core.sequences import AcknowledgedBy
+from notify.core.workflows.sequences import AcknowledgedBy
 from notify.errors import NotFound
 from notify.intake.accepting import accept, submit
 from notify.intake.request import SendRequest

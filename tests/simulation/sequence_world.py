@@ -5,13 +5,13 @@ from collections import defaultdict
 from contextlib import closing
 from functools import partial
 
-from notify.archive.erasing import _SCRYPT_COST
-from notify.directory.restore.snapshots import snapshot_mark
 from notify.errors import NotifyError
-from notify.recovery.evidence import gather
-from notify.recovery.repairs import RepairAction
-from notify.recovery.steps import recover
+from notify.maintenance.recovery.evidence import gather
+from notify.maintenance.recovery.repairs import RepairAction
+from notify.maintenance.recovery.steps import recover
 from notify.schedules.files import copy_path
+from notify.stores.archive.erasing import _SCRYPT_COST
+from notify.stores.losses.snapshots import snapshot_mark
 from tests.simulation.beats import Arrivals, BeatSite, BeatWorld
 from tests.simulation.processes import Archiver, Worker
 from tests.simulation.scheduler import Process
@@ -161,14 +161,14 @@ class SequenceSite(BeatSite):
 
     def _shortcuts(self):
         return super()._shortcuts() | {
-            "notify.archive.erasing._SCRYPT_COST": _SCRYPT_COST | {"n": 16}
+            "notify.stores.archive.erasing._SCRYPT_COST": _SCRYPT_COST | {"n": 16}
         }
 
     def _calls(self):
         return super()._calls() | {
-            "notify.recovery.evidence._existing_queues": lambda _: (["queue"], {}),
-            "notify.recovery.possibly_lost._empty_queues": lambda _: set(),
-            "notify.redis_client.durability.appends": lambda _: True,
+            "notify.maintenance.recovery.evidence._existing_queues": lambda _: (["queue"], {}),
+            "notify.maintenance.recovery.possibly_lost._empty_queues": lambda _: set(),
+            "notify.stores.redis.durability.appends": lambda _: True,
         }
 
 

@@ -12,10 +12,7 @@ from types import SimpleNamespace
 import redis
 
 from notify.archiver.settling import read_receipt
-from notify.broker.publisher import PublishResult
-from notify.broker.topology import DEAD, INBOX, RECEIPTS, RETURN_EXCHANGE
 from notify.core import deadletter
-from notify.core.inbox import decode_item
 from notify.core.message import Envelope, Message, decode
 from notify.core.outcomes import (
     Accepted,
@@ -24,8 +21,11 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
+from notify.core.workflows.inbox import decode_item
 from notify.errors import StoreUnavailable, Unconfirmed
-from notify.ledger.worker_notes import RENEW_EVERY
+from notify.stores.broker.publisher import PublishResult
+from notify.stores.broker.topology import DEAD, INBOX, RECEIPTS, RETURN_EXCHANGE
+from notify.stores.ledger.worker_notes import RENEW_EVERY
 
 _READERS = {
     DEAD: lambda message: deadletter.decode(message.body),

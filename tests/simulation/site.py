@@ -14,13 +14,13 @@ from unittest.mock import patch
 import redis
 
 from notify import load_settings
-from notify.archive.database import Database
 from notify.config.providers import CallbackProvider
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.ledger import scripts
-from notify.redis_client.connection import Script, SharedRedis, _Client
+from notify.runtime.telemetry.metrics import ArchiverMetrics, WorkerMetrics
 from notify.stores import Stores
-from notify.telemetry.metrics import ArchiverMetrics, WorkerMetrics
+from notify.stores.archive.database import Database
+from notify.stores.ledger import scripts
+from notify.stores.redis.connection import Script, SharedRedis, _Client
 from notify.templates import Template
 from notify.templates.folder import read_folder
 from tests.simulation.clock import START, Clock
@@ -142,19 +142,19 @@ class Site(ExitStack):
         def fsync(*_, **__):
             call_redis(self.world.redis.sync)
 
-        database = "notify.archive.database.Database"
+        database = "notify.stores.archive.database.Database"
         return {
-            "notify.redis_client.connection.SharedRedis._execute": round_trip,
-            "notify.redis_client.connection._Client.execute_command": to_redis(command),
+            "notify.stores.redis.connection.SharedRedis._execute": round_trip,
+            "notify.stores.redis.connection._Client.execute_command": to_redis(command),
             "redis.client.Pipeline.execute": to_redis(pipeline),
-            "notify.redis_client.durability.wait_for_fsync": fsync,
+            "notify.stores.redis.durability.wait_for_fsync": fsync,
             f"{database}.reading": lambda each: self.world.sql.reading(reading(each)),
             f"{database}.writing": lambda each: self.world.sql.writing(writing(each)),
             f"{database}.query": lambda *each: self.world.call(
                 "SQL", partial(query, *each), StoreUnavailable
             ),
             "notify.stores.stores.Publisher": lambda *_: self.world.broker,
-            "notify.broker.queues.SharedDepths.ready": lambda _, queues: [0] * len(queues),
+            "notify.stores.broker.queues.SharedDepths.ready": lambda _, queues: [0] * len(queues),
             "notify.worker.assembly.rotating_provider": provider,
             "notify.providers.webhooks.endpoints.RotatingProvider": provider,
         }
@@ -168,10 +168,10 @@ class Site(ExitStack):
             return wakeup._woken
 
         return {
-            "notify.loop.greenlets.Wakeup.wait": wait,
+            "notify.runtime.loop.greenlets.Wakeup.wait": wait,
             "time.sleep": lambda seconds: self.world.scheduler.wait(seconds),
             "threading.Event.wait": lambda _, seconds: self.world.scheduler.wait(seconds),
-            "notify.telemetry.jobs.Jobs.start": lambda *_: None,
+            "notify.runtime.telemetry.jobs.Jobs.start": lambda *_: None,
             "notify.worker.assembly.start_watching": lambda *_: None,
             "notify.worker.assembly.following_clock": lambda *_: None,
             "notify.workflows.router.Router.start_keeping_versions": lambda _: None,

@@ -4,7 +4,7 @@ from collections import defaultdict
 
 from notify.core.family import message_id, parent_id
 from notify.core.kinds import Kind
-from notify.core.receipts import ReceiptState
+from notify.core.lifecycle.receipts import ReceiptState
 from tests.simulation.delays import PATIENCE, unexplained_wait
 
 WAIT = 120

@@ -8,8 +8,8 @@ from unittest.mock import patch
 
 import pytest
 
-from notify.loop import on_loop
 from notify.operations.cancelling.by_id import cancel_id
+from notify.runtime.loop import on_loop
 from notify.templates import Template
 from notify.testing.sandbox import Answer
 from tests.simulation.comparison import Comparison

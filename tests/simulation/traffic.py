@@ -8,10 +8,10 @@ from types import SimpleNamespace
 from starlette.datastructures import QueryParams
 
 from notify import Client, Notification, People, Schedules
-from notify.broker.topology import DEAD, direct_to_queue
 from notify.core.channels import has_phone_numbers
 from notify.core.message import encode
-from notify.exporter.heartbeat import heartbeat
+from notify.maintenance.exporter.heartbeat import heartbeat
+from notify.stores.broker.topology import DEAD, direct_to_queue
 from notify.testing.sandbox import Answer
 from notify.web.api.problems import ProblemError
 from notify.web.api.tracking import cancel_labelled, cancel_notification

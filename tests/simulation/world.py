@@ -3,7 +3,7 @@
 import random
 from collections import Counter
 
-from notify.ledger.worker_notes import RENEW_EVERY
+from notify.stores.ledger.worker_notes import RENEW_EVERY
 from tests.simulation.aims import aim_of
 from tests.simulation.clock import START
 from tests.simulation.model import Model

@@ -20,20 +20,20 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from notify.archive import DeadLetterStore
-from notify.broker import Publisher
-from notify.broker.management import Management
-from notify.broker.topology import Topology, direct_to_queue, work_queue
 from notify.cli import main
 from notify.client import Client
 from notify.config import BrokerSettings, Settings, load_settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.ledger import Ledger, LedgerEntry
 from notify.local.servers import Servers
 from notify.local.servers.ports import choose
-from notify.redis_client import cluster
 from notify.stores import provision
+from notify.stores.archive import DeadLetterStore
+from notify.stores.broker import Publisher
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import Topology, direct_to_queue, work_queue
+from notify.stores.ledger import Ledger, LedgerEntry
+from notify.stores.redis import cluster
 from notify.testing.sandbox import Sandbox
 from tests.support.forking import Fork, run_python
 from tests.support.rabbitmq.amqp_client import connect, drop

@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from notify.archive.erasing import _SCRYPT_COST
+from notify.stores.archive.erasing import _SCRYPT_COST
 from tests.support import slow_archiver
 
 ROOT = Path(__file__).parents[2]

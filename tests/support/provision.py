@@ -5,11 +5,11 @@ from contextlib import contextmanager
 
 from notify.batches.replay import Replays
 from notify.config import Settings
-from notify.directory.suppressions import SuppressionList
-from notify.ledger import Ledger
-from notify.limits import Limits
 from notify.schedules.failed.replaying import replays_on
 from notify.stores import Stores
+from notify.stores.directory.suppressions import SuppressionList
+from notify.stores.ledger import Ledger
+from notify.stores.limits import Limits
 
 
 def ledger(settings: Settings) -> Ledger:

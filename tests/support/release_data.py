@@ -27,9 +27,9 @@ from redis import Redis
 from sqlalchemy import text
 
 from notify import Notification, load_settings
-from notify.archive import DeadLetterStore
-from notify.broker.topology import RETURN_EXCHANGE, Topology, work_queue
 from notify.stores import provision
+from notify.stores.archive import DeadLetterStore
+from notify.stores.broker.topology import RETURN_EXCHANGE, Topology, work_queue
 from notify.testing.sandbox import Received
 from tests.support.deployment import Deployment, Process
 from tests.support.rabbitmq.vhosts import new_vhost

@@ -9,7 +9,7 @@ import random
 import time
 from contextlib import contextmanager
 
-from notify.archive.database import Database
+from notify.stores.archive.database import Database
 
 DELAY = float(os.environ.get("NOTIFY_TEST_SLOW_ARCHIVER") or 0)
 

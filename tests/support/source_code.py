@@ -7,52 +7,37 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "notify"
+DRILLS = ROOT / "ops/drills/notify_drills"
 
-# Each room imports from those above it.
+# Each room imports only from those before it. The modules directly in ``stores`` follow its parts.
 ROOMS = (
-    "errors",
-    "core",
-    "mail",
-    "recipients",
-    "tables",
+    *("errors", "core"),
+    *("formats", "formats.mail", "formats.recipients", "formats.tables"),
     "config",
-    "loop",
-    "telemetry",
-    "broker",
-    "redis_client",
-    "directory",
-    "ledger",
-    "limits",
-    "templates",
-    "providers",
-    "archive",
-    "stores",
-    "intake",
-    "client",
-    "workflows",
-    "delivery",
-    "worker",
-    "archiver",
-    "batches",
-    "schedules",
-    "upgrade",
-    "lookup",
-    "operations",
-    "recovery",
-    "doctor",
-    "exporter",
-    "web",
-    "testing",
-    "local",
-    "drills",
-    "cli",
-    "__main__",
+    *("runtime", "runtime.loop", "runtime.telemetry"),
+    *("templates", "providers"),
+    *("stores.broker", "stores.redis", "stores.directory", "stores.ledger", "stores.limits"),
+    *("stores.archive", "stores.losses", "stores"),
+    *("intake", "client", "workflows", "delivery", "worker"),
+    *("archiver", "batches", "schedules", "lookup", "operations"),
+    *("maintenance", "maintenance.upgrade", "maintenance.recovery"),
+    *("maintenance.doctor", "maintenance.exporter"),
+    *("web", "testing", "local", "notify_drills", "cli", "__main__"),
 )
 
 MODULES = {
-    ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
-    for path in sorted(PACKAGE.rglob("*.py"))
+    ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__"): path
+    for package in (PACKAGE, DRILLS)
+    for path in sorted(package.rglob("*.py"))
 }
+OWN_PACKAGES = {PACKAGE.name, DRILLS.name}
+
+
+def room(module: str) -> str:
+    """The entry of ``ROOMS`` to which a module belongs."""
+    parts = module.removeprefix("notify.").split(".")
+    part = ".".join(parts[:2])
+    return part if part in ROOMS else parts[0]
 
 
 @cache
@@ -80,5 +65,5 @@ def imports(module: str) -> frozenset[str]:
 
 
 def third_parties(module: str) -> set[str]:
-    known = {*sys.stdlib_module_names, "notify"}
+    known = sys.stdlib_module_names | OWN_PACKAGES
     return {name.split(".")[0] for name in imports(module)} - known

@@ -98,32 +98,38 @@ def family(name):
 
 # The modules that put a variable directly after the prefix, and where its values are spelled out.
 _INDIRECT = {
-    "ledger/admissions.py": [("", r'(?:note, window = |append_once\(\s+)f"([a-z]+):', "web/")],
-    "ledger/digest_scripts.py": [("", r"'(digests?(?:-[a-z]+)?)'", "ledger/digest_scripts.py")],
-    "stores/process_notes.py": [("", r'(?:prefix, name=|name: str = )"([a-z-]+)"', "stores/")],
+    "stores/ledger/admissions.py": [
+        ("", r'(?:note, window = |append_once\(\s+)f"([a-z]+):', "web/")
+    ],
+    "stores/ledger/digest_scripts.py": [
+        ("", r"'(digests?(?:-[a-z]+)?)'", "stores/ledger/digest_scripts.py")
+    ],
+    "stores/redis/process_notes.py": [
+        ("", r'(?:prefix, name=|name: str = )"([a-z-]+)"', "stores/")
+    ],
     # These only pass on keys that other modules spell out.
-    "directory/people.py": [],
-    "directory/tenant_search.py": [],
-    "ledger/cancellations.py": [],
-    "ledger/ledger.py": [],
-    "ledger/moving.py": [],
-    "ledger/partitions.py": [],
-    "recovery/lost_send_ats.py": [],
+    "stores/directory/people.py": [],
+    "stores/directory/tenant_search.py": [],
+    "stores/ledger/cancellations.py": [],
+    "stores/ledger/ledger.py": [],
+    "stores/ledger/moving.py": [],
+    "stores/ledger/partitions.py": [],
+    "maintenance/recovery/lost_send_ats.py": [],
     # Their prefix is that of an id.
     "web/api/sending.py": [],
     "web/api/sequence_starts.py": [],
 }
 # Keys that are built on another key, which the patterns below do not follow.
 _DERIVED = [
-    ("a:", r'_keys\(\s*account,([^)]*)\)|name = (f"quota)', "limits/limits.py"),
-    ("addresses", r"index \.\. '(:[a-z]+)'", "directory/addresses.py"),
+    ("a:", r'_keys\(\s*account,([^)]*)\)|name = (f"quota)', "stores/limits/limits.py"),
+    ("addresses", r"index \.\. '(:[a-z]+)'", "stores/directory/addresses.py"),
     ("beat::", r"\.\. '(failures)'", "schedules/"),
-    ("beat:", r'"(:[a-z0-9-]+)"', "ledger/old_schedule_keys.py"),
-    ("beat:", r'"(:[a-z-]+)"', "upgrade/schedules.py"),
-    ("consent", r"state \.\. '(:[a-z]+)'", "directory/"),
-    ("erasure:", r"\{self\._own\}([a-z]+)", "directory/erasures.py"),
-    ("", r'(?m)^[A-Z_]+: Final = "([a-z-]+):"$', "core/changes.py"),
-    ("test:", r"\{(?:self\._)?prefix\}:(note|probe)\b", "ledger/admissions.py"),
+    ("beat:", r'"(:[a-z0-9-]+)"', "stores/ledger/old_schedule_keys.py"),
+    ("beat:", r'"(:[a-z-]+)"', "maintenance/upgrade/schedules.py"),
+    ("consent", r"state \.\. '(:[a-z]+)'", "stores/directory/"),
+    ("erasure:", r"\{self\._own\}([a-z]+)", "stores/directory/erasures.py"),
+    ("", r'(?m)^[A-Z_]+: Final = "([a-z-]+):"$', "core/directory/changes.py"),
+    ("test:", r"\{(?:self\._)?prefix\}:(note|probe)\b", "stores/ledger/admissions.py"),
 ]
 _IN_PYTHON = re.compile(r'f"\{([\w.]*prefix)\}:(:?[a-z][a-z0-9:-]*|\{)')
 _IN_LUA = re.compile(r"\b(?:prefix|site|ARGV\[\d\]) \.\. '(:?[a-z][a-z:-]*(?=')|:(?=' \.\.))")
@@ -139,7 +145,11 @@ def _sources():
         for path in PACKAGE.rglob("*.py")
     }
     constant = re.compile(r'(?m)^([A-Z_]+): Final = "([a-z:-]+)"$')
-    shared = ("core/changes.py", "ledger/scripts.py", "ledger/tombstones.py")
+    shared = (
+        "core/directory/changes.py",
+        "stores/ledger/scripts.py",
+        "stores/ledger/tombstones.py",
+    )
     known = dict(constant.findall("".join(texts[each] for each in shared)))
 
     def with_values(text):

@@ -6,8 +6,8 @@ from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import Final, NamedTuple
 
 from notify.config.sequences import SequenceStep
-from notify.core.sequences import MAX_SPAN, PlannedStep
-from notify.core.times import local_instants
+from notify.core.time.times import local_instants
+from notify.core.workflows.sequences import MAX_SPAN, PlannedStep
 from notify.errors import InvalidNotification
 from notify.intake.request import JUST_PASSED
 

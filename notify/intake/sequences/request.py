@@ -13,8 +13,8 @@ from notify.config.sequences import ROLE_NAME, SequenceFile
 from notify.core.labels import SEQUENCE_LABELS
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, new_id
-from notify.core.runs import MAX_RUN_ID, PERSON
-from notify.core.sequences import ACKNOWLEDGE_CODE, ACKNOWLEDGE_URL, MAX_SEQUENCE_LABELS
+from notify.core.workflows.runs import MAX_RUN_ID, PERSON
+from notify.core.workflows.sequences import ACKNOWLEDGE_CODE, ACKNOWLEDGE_URL, MAX_SEQUENCE_LABELS
 from notify.errors import InvalidNotification
 from notify.intake.permissions import checked_id, checked_recipient
 from notify.intake.person_fields import read_to

@@ -11,16 +11,16 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
-from notify.core.clock import site_now
-from notify.core.person import Person, person_key
-from notify.core.runs import PERSON
-from notify.core.sequences import DEFAULT_GRACE, PlannedStep, SequencePlan, sequence_key
+from notify.core.directory.person import Person, person_key
+from notify.core.time.clock import site_now
+from notify.core.workflows.runs import PERSON
+from notify.core.workflows.sequences import DEFAULT_GRACE, PlannedStep, SequencePlan, sequence_key
 from notify.errors import IdReused, LedgerUnavailable
 from notify.intake.accepting import Publish, Submission, accept, rate_exceeded, take_tokens
 from notify.intake.sequences.steps import StepBuilder
-from notify.ledger.admissions import Allowance, IdUse
-from notify.ledger.cancellations import ID
 from notify.stores import Stores
+from notify.stores.ledger.admissions import Allowance, IdUse
+from notify.stores.ledger.cancellations import ID
 
 _T = TypeVar("_T")
 

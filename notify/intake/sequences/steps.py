@@ -10,13 +10,18 @@ from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.sequences import SequenceFile, load_sequence, sequence_path
 from notify.config.zonenames import zone
-from notify.core.broadcasts import MAX_BROADCAST_ID
+from notify.core.directory.person import Person, person_key
+from notify.core.directory.tenant import read_tenant_id
 from notify.core.family import child_request_hash
 from notify.core.labels import ABOUT_LABEL, SEQUENCE_LABEL
-from notify.core.person import Person, person_key
-from notify.core.runs import MAX_RUN_ID, PERSON
-from notify.core.sequences import ACKNOWLEDGE_CODE, ACKNOWLEDGE_URL, PlannedStep, SequencePlan
-from notify.core.tenant import read_tenant_id
+from notify.core.workflows.broadcasts import MAX_BROADCAST_ID
+from notify.core.workflows.runs import MAX_RUN_ID, PERSON
+from notify.core.workflows.sequences import (
+    ACKNOWLEDGE_CODE,
+    ACKNOWLEDGE_URL,
+    PlannedStep,
+    SequencePlan,
+)
 from notify.errors import ConfigError, InvalidNotification, NotAllowed
 from notify.intake.accepting import OnceScheduler, Submission, submit_authorized
 from notify.intake.broadcasts import addressed_to

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from html.parser import HTMLParser
 from typing import Final
 
-from notify.core import mime
+from notify.core.fields import mime
 from notify.errors import InvalidNotification
-from notify.mail.charsets import decode
-from notify.mail.layout import MailLayout
-from notify.mail.parts import bytes_of, file_name, header_reader
+from notify.formats.mail.charsets import decode
+from notify.formats.mail.layout import MailLayout
+from notify.formats.mail.parts import bytes_of, file_name, header_reader
 from notify.testing.sandbox import Received
 from notify.web.console.email_frames import framed_html
 

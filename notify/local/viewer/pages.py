@@ -11,13 +11,13 @@ from fastapi.responses import HTMLResponse, PlainTextResponse
 
 from notify.config.links import LINKS_PATH
 from notify.core.channels import has_phone_numbers
-from notify.core.inbox import INBOX_CHANNEL
-from notify.core.segments import character_name, count
+from notify.core.fields.segments import character_name, count
+from notify.core.workflows.inbox import INBOX_CHANNEL
 from notify.errors import InvalidInput, NotFound
+from notify.formats.recipients import mask
 from notify.local.viewer.emails import open_email
 from notify.local.viewer.feed import ArrivalFeed, ViewedMessage, parse_json
 from notify.operations.people.inbox import Inbox
-from notify.recipients import mask
 from notify.testing.sandbox import SandboxClient
 from notify.web.api import browser_scripts, inbox, inbox_events
 from notify.web.api.problems import answer_with_problems

@@ -11,11 +11,10 @@ from notify.batches import outcomes
 from notify.batches.batch import CANCELLED, PAUSED, PUBLISHED, RUNNING
 from notify.batches.cancelling import cancel_batch
 from notify.batches.store import BatchStore
-from notify.broker.topology import ARCHIVER_QUEUES
-from notify.core.clock import site_now
+from notify.core.lifecycle.record import State
 from notify.core.notification import ID_PATTERN
-from notify.core.record import State
-from notify.core.times import duration
+from notify.core.time.clock import site_now
+from notify.core.time.times import duration
 from notify.errors import (
     LedgerUnavailable,
     NotFound,
@@ -24,19 +23,6 @@ from notify.errors import (
     Unavailable,
     UsageError,
 )
-from notify.ledger import Cancellation, Ledger
-from notify.ledger.cancellations import (
-    APPLICATION,
-    BATCH,
-    ID,
-    LABEL,
-    OPEN_ENDED,
-    RECIPIENT,
-    REPLAY,
-    SCHEDULE,
-    TEMPLATE,
-)
-from notify.ledger.digests import Membership
 from notify.lookup.queues import read_queues
 from notify.operations.cancelling.counting import (
     SCHEDULED,
@@ -59,7 +45,21 @@ from notify.schedules.storage.entry import Entry
 from notify.schedules.storage.recipient_index import application_key
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.broker.topology import ARCHIVER_QUEUES
 from notify.stores.cancellations import known_cancellations
+from notify.stores.ledger import Cancellation, Ledger
+from notify.stores.ledger.cancellations import (
+    APPLICATION,
+    BATCH,
+    ID,
+    LABEL,
+    OPEN_ENDED,
+    RECIPIENT,
+    REPLAY,
+    SCHEDULE,
+    TEMPLATE,
+)
+from notify.stores.ledger.digests import Membership
 
 _NAME: Final = re.compile(r".{1,256}"), "must be a name"
 _VALUES: Final = {

@@ -13,17 +13,17 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from notify.archive import RecordFilter
 from notify.batches import outcomes
-from notify.core.clock import site_now
 from notify.core.labels import PERSON_LABEL
-from notify.core.record import State
-from notify.core.status import StatusEvidence, derive_state
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import StatusEvidence, derive_state
+from notify.core.time.clock import site_now
 from notify.errors import ShardUnavailable
-from notify.ledger import Cancellation, LedgerEntry
-from notify.ledger.cancellations import ID, RECIPIENT
 from notify.operations.cancelling.recipients import unsent_recipients
 from notify.stores import Stores
+from notify.stores.archive import RecordFilter
+from notify.stores.ledger import Cancellation, LedgerEntry
+from notify.stores.ledger.cancellations import ID, RECIPIENT
 
 SCHEDULED: Final = "scheduled"
 UNPUBLISHED: Final = "unpublished"

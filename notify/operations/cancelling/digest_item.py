@@ -7,17 +7,17 @@ the digest has rendered until now can still carry it.
 import time
 from typing import Any, Final
 
-from notify.archive import DeadLetterFilter
-from notify.archive.ids import latest_states
-from notify.archive.records.digest_items import digests_of
 from notify.core.family import message_ids, messages_without
 from notify.core.labels import RUN_LABEL
-from notify.core.record import State
-from notify.core.status import StatusEvidence, derive_state, may_have_arrived
-from notify.ledger import Ledger, LedgerEntry
-from notify.ledger.digests import Membership
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import StatusEvidence, derive_state, may_have_arrived
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.archive.ids import latest_states
+from notify.stores.archive.records.digest_items import digests_of
 from notify.stores.cancellations import covering_each, items_in
+from notify.stores.ledger import Ledger, LedgerEntry
+from notify.stores.ledger.digests import Membership
 
 # For how many seconds it waits for a worker that is evaluating the digest.
 _PATIENCE: Final = 2.0

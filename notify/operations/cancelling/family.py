@@ -7,11 +7,10 @@ archive is needed only for what Redis cannot tell. Functions raise ``NotFound`` 
 from contextlib import suppress
 from typing import Final, assert_never
 
-from notify.archive import DeadLetterFilter, RecordFilter
 from notify.core.kinds import Kind
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
-from notify.core.record import State
-from notify.core.status import CLOSED_STATES, PENDING_STATES, SENT_STATES, dead_state
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import CLOSED_STATES, PENDING_STATES, SENT_STATES, dead_state
 from notify.errors import NotFound, StoreUnavailable
 from notify.lookup.broadcasts import fans_out
 from notify.lookup.status import look_up
@@ -20,6 +19,7 @@ from notify.operations.cancelling.digest_item import digest_of, stop_item
 from notify.operations.cancelling.recipients import unsent_recipients
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter, RecordFilter
 
 _GONE: Final = "A provider may have it, or it has been given up"
 _UNSENT: Final = (State.WAITING, State.FAILED, State.CANCELLED)

@@ -1,9 +1,9 @@
 """Finds the further recipients of a finished email, whom a cancellation of its first id covers."""
 
 from notify.core.labels import InternalLabels
-from notify.core.record import State
+from notify.core.lifecycle.record import State
 from notify.intake.finished_limits import MAX_RECIPIENTS
-from notify.ledger import Ledger
+from notify.stores.ledger import Ledger
 
 
 def unsent_recipients(id: str, ledger: Ledger) -> list[str]:

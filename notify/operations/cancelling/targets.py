@@ -7,14 +7,14 @@ from typing import Final
 from notify.config import Settings
 from notify.config.api_keys import check_application_name
 from notify.core.channels import recipient_kind
-from notify.core.inbox import INBOX_CHANNEL
 from notify.core.labels import APPLICATION_LABEL, CONDITIONS_LABEL, PERSON_LABEL, is_own_label
-from notify.core.runs import PERSON
-from notify.core.sequences import SequencePlan
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.core.workflows.runs import PERSON
+from notify.core.workflows.sequences import SequencePlan
 from notify.errors import InvalidNotification, LedgerUnavailable, UsageError
-from notify.ledger.cancellations import APPLICATION, ID, LABEL
-from notify.recipients import channel_of, hash_recipient, read_recipient
+from notify.formats.recipients import channel_of, hash_recipient, read_recipient
 from notify.schedules.store import Schedules
+from notify.stores.ledger.cancellations import APPLICATION, ID, LABEL
 from notify.stores.sequences import SequencePlans
 
 RECIPIENT_HASH: Final = re.compile(r"#?[0-9a-f]{32}")

@@ -13,8 +13,8 @@ from notify.archiver.withdrawals import (
     withdraw_pages,
 )
 from notify.core.family import message_id, message_ids
-from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
+from notify.core.workflows.inbox import INBOX_CHANNEL
 from notify.errors import NotFound
 from notify.lookup.status import look_up
 from notify.operations.cancelling.family import cancel_broadcast

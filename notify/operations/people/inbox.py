@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 from typing import Final, Self
 
 from notify.config import Settings
-from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage, InboxPart
+from notify.core.directory.person import person_key
+from notify.core.directory.tenant import read_tenant_id
+from notify.core.fields.recipient_syntax import person_id_problem, person_id_text
 from notify.core.notification import ID_PATTERN
-from notify.core.person import person_key
-from notify.core.recipient_syntax import person_id_problem, person_id_text
-from notify.core.tenant import read_tenant_id
+from notify.core.workflows.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage, InboxPart
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.stores import Stores
 from notify.stores.deleting_items import note_deletion

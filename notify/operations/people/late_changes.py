@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Final
 
-from notify.core.changes import ERASED, person_subject
-from notify.core.person import PERSON_FIELDS, REPLACED_FIELDS, Person, person_key
+from notify.core.directory.changes import ERASED, person_subject
+from notify.core.directory.person import PERSON_FIELDS, REPLACED_FIELDS, Person, person_key
 from notify.intake.person_changes import read_fields, read_own_properties
 from notify.operations.consent import history
 from notify.stores import Stores

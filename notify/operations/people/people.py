@@ -7,10 +7,9 @@ from itertools import islice
 from types import EllipsisType
 from typing import Any, Final, cast
 
-from notify.core.person import REPLACED_FIELDS, Person, Preference, person_key
-from notify.core.properties import PropertyValue
-from notify.core.tenant import Tenant, read_tenant_id
-from notify.directory.people import Choices, PersonUpdate
+from notify.core.directory.person import REPLACED_FIELDS, Person, Preference, person_key
+from notify.core.directory.properties import PropertyValue
+from notify.core.directory.tenant import Tenant, read_tenant_id
 from notify.errors import NotFound
 from notify.intake.person_changes import (
     read_choices,
@@ -22,6 +21,7 @@ from notify.intake.person_changes import (
 from notify.lookup.person_facts import DEVICE_KEY_LENGTH, device_key
 from notify.operations.editor import DirectoryEditor
 from notify.operations.people.preferences import effective_preferences
+from notify.stores.directory.people import Choices, PersonUpdate
 from notify.templates import Templates
 
 _PAGE: Final = 500

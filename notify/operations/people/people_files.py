@@ -17,7 +17,7 @@ from notify.batches.recipient_cells import (
 from notify.config import Settings
 from notify.config.zonenames import usual_spelling
 from notify.core.channels import ADDRESS_CHANNELS, OPT_IN_CHANNELS, PREFERENCE_CHANNELS
-from notify.core.person import (
+from notify.core.directory.person import (
     ALL_CHANNELS,
     MAX_DEVICES,
     PERSON_FIELDS,
@@ -27,15 +27,26 @@ from notify.core.person import (
     RegisteredDevice,
     person_key,
 )
-from notify.core.preferences import CATEGORY_NAME
-from notify.core.properties import MAX_PROPERTY_NUMBER, property_from_text
-from notify.core.recipient_syntax import trim
-from notify.core.runs import PERSON
-from notify.core.tenant import read_tenant_id
-from notify.core.times import read_time
-from notify.core.untrusted_json import read_json
-from notify.directory.people import PersonUpdate
+from notify.core.directory.preferences import CATEGORY_NAME
+from notify.core.directory.properties import MAX_PROPERTY_NUMBER, property_from_text
+from notify.core.directory.tenant import read_tenant_id
+from notify.core.fields.recipient_syntax import trim
+from notify.core.text.untrusted_json import read_json
+from notify.core.time.times import read_time
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidNotification
+from notify.formats.tables import (
+    NULLS,
+    Columns,
+    Notation,
+    Table,
+    TableRow,
+    cell_text,
+    column_options,
+    is_opt_out_heading,
+    plain_name,
+    skip_option,
+)
 from notify.intake.person_changes import (
     read_choices,
     read_device,
@@ -52,18 +63,7 @@ from notify.lookup.spreadsheets import (
     possible_texts,
     reversible_cell,
 )
-from notify.tables import (
-    NULLS,
-    Columns,
-    Notation,
-    Table,
-    TableRow,
-    cell_text,
-    column_options,
-    is_opt_out_heading,
-    plain_name,
-    skip_option,
-)
+from notify.stores.directory.people import PersonUpdate
 
 COLUMNS: Final = (
     *("id", "key", *REPLACED_FIELDS, "devices", "preferences", "name", "properties"),

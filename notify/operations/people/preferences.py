@@ -9,8 +9,8 @@ from notify.config import Settings
 from notify.config.categories import Category, effective_choice
 from notify.config.languages import matches
 from notify.core.channels import ADDRESS_CHANNELS, PERSON_ID, PREFERENCE_CHANNELS, recipient_kind
-from notify.core.person import Person
-from notify.core.tenant import Tenant
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates import Templates
 

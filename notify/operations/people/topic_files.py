@@ -6,15 +6,15 @@ from typing import Final, TextIO
 
 from notify.batches import Row
 from notify.batches.recipient_cells import likely_headings
-from notify.core.broadcasts import read_topic
-from notify.core.person import person_key
-from notify.core.recipient_syntax import trim
-from notify.core.runs import PERSON
-from notify.directory.topics import Subscription
+from notify.core.directory.person import person_key
+from notify.core.fields.recipient_syntax import trim
+from notify.core.workflows.broadcasts import read_topic
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidNotification
+from notify.formats.tables import Columns, Table, cell_text, plain_name
 from notify.lookup.spreadsheets import id_cell
 from notify.operations.people.people_files import ID_HEADINGS, identity_of
-from notify.tables import Columns, Table, cell_text, plain_name
+from notify.stores.directory.topics import Subscription
 
 _COLUMNS: Final = ("topic", "id", "key")
 _NAMES: Final = {name: name for name in _COLUMNS} | dict.fromkeys(ID_HEADINGS, "id")

@@ -5,12 +5,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from notify.core.broadcasts import read_ids, read_topic
-from notify.core.person import person_key
-from notify.directory.topics import Subscription, TopicChange
+from notify.core.directory.person import person_key
+from notify.core.workflows.broadcasts import read_ids, read_topic
 from notify.errors import InvalidNotification
 from notify.intake.person_changes import read_person_id
 from notify.operations.editor import DirectoryEditor
+from notify.stores.directory.topics import Subscription, TopicChange
 
 MAX_PAGE: Final = 1000
 _CURSOR: Final = re.compile(r"[0-9a-f]{32}")

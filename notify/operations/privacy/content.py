@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from notify.core.record import NotificationRecord
+from notify.core.lifecycle.record import NotificationRecord
 from notify.lookup.content import content_of_record, shown_content
 from notify.lookup.dead_letters import readable_content
 from notify.operations.privacy.subject import DataSubject

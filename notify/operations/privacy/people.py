@@ -5,21 +5,21 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from notify.core.changes import person_subject
-from notify.core.inbox import InboxItem
+from notify.core.directory.changes import person_subject
+from notify.core.directory.person import Person
 from notify.core.labels import InternalLabels
-from notify.core.person import Person
-from notify.core.runs import PERSON
-from notify.directory.people import PersonUpdate
-from notify.directory.topics import Subscription
-from notify.ledger.digests import Digest
-from notify.ledger.runs import RunState
+from notify.core.workflows.inbox import InboxItem
+from notify.core.workflows.runs import PERSON
+from notify.formats.recipients import hash_recipient
 from notify.lookup.person_facts import person_facts
 from notify.operations.consent import erase_history, history
 from notify.operations.privacy.subject import DataSubject, subject_for
 from notify.operations.restore import require_restored
-from notify.recipients import hash_recipient
 from notify.stores import Stores
+from notify.stores.directory.people import PersonUpdate
+from notify.stores.directory.topics import Subscription
+from notify.stores.ledger.digests import Digest
+from notify.stores.ledger.runs import RunState
 
 Labels = Mapping[str, str]
 Recipient = tuple[str, str]

@@ -7,15 +7,12 @@ from dataclasses import asdict, dataclass, replace
 from itertools import starmap
 from typing import Any, Final, Self
 
-from notify.archive import Erasure, Mention, PrivacyStore
-from notify.archive.database import chunks
-from notify.archive.erasing import is_record_of, proof
-from notify.archive.letters import ArchivedLetter
 from notify.archiver.mover import move_waiting
 from notify.archiver.wrong_archive import require_site_archive
-from notify.broker.management import Management
 from notify.config import Settings
-from notify.core.changes import (
+from notify.core.channels import ADDRESS_CHANNELS, has_phone_numbers
+from notify.core.deadletter import DeadLetter
+from notify.core.directory.changes import (
     ERASED,
     FOLLOWING,
     Change,
@@ -23,17 +20,14 @@ from notify.core.changes import (
     person_subject,
     suppression_subject,
 )
-from notify.core.channels import ADDRESS_CHANNELS, has_phone_numbers
-from notify.core.clock import site_now
-from notify.core.deadletter import DeadLetter
+from notify.core.lifecycle.receipts import AppliedReceipt
+from notify.core.lifecycle.record import NotificationRecord
 from notify.core.outcomes import Reason
-from notify.core.receipts import AppliedReceipt
-from notify.core.record import NotificationRecord
-from notify.core.runs import PERSON
-from notify.core.times import micros
-from notify.directory.suppressions import Suppression
+from notify.core.time.clock import site_now
+from notify.core.time.times import micros
+from notify.core.workflows.runs import PERSON
 from notify.errors import ManagementUnavailable, StoreUnavailable
-from notify.ledger import LedgerEntry
+from notify.formats.recipients import hash_recipient
 from notify.lookup.dead_letters import export_facts
 from notify.lookup.directory_matches import cause_facts
 from notify.lookup.record_facts import record_facts
@@ -52,12 +46,18 @@ from notify.operations.privacy.schedules import (
 from notify.operations.privacy.sequences import stop_steps_about
 from notify.operations.privacy.subject import DataSubject
 from notify.operations.tenants.endpoints import all_endpoints
-from notify.recipients import hash_recipient
 from notify.schedules.names import application_of
 from notify.schedules.snapshots import all_snapshots
 from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import Erasure, Mention, PrivacyStore
+from notify.stores.archive.database import chunks
+from notify.stores.archive.erasing import is_record_of, proof
+from notify.stores.archive.letters.rows import ArchivedLetter
+from notify.stores.broker.management import Management
+from notify.stores.directory.suppressions import Suppression
+from notify.stores.ledger import LedgerEntry
 
 UNREACHABLE: Final[Mapping[str, str]] = {
     "backups": "copies of the archive, of schedules and of Redis: restoring one brings the person"

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from notify.core.person import Person
+from notify.core.directory.person import Person
 from notify.lookup.agenda import scan_agenda
 from notify.lookup.identities import Identities
 from notify.operations.privacy.subject import DataSubject

@@ -5,14 +5,14 @@ Those steps have the person's variables. ``privacy_schedules`` removes the ones 
 
 from datetime import UTC
 
-from notify.archive.changes import subjects_after
-from notify.core.changes import SEQUENCES
+from notify.core.directory.changes import SEQUENCES
 from notify.core.labels import ABOUT_LABEL
-from notify.ledger import Cancellation
-from notify.ledger.cancellations import LABEL
 from notify.operations.consent import erase_history
 from notify.operations.privacy.subject import DataSubject
 from notify.stores import Stores
+from notify.stores.archive.changes import subjects_after
+from notify.stores.ledger import Cancellation
+from notify.stores.ledger.cancellations import LABEL
 
 
 def stop_steps_about(person: DataSubject, stores: Stores) -> None:

@@ -20,10 +20,10 @@ from notify.core.channels import (
     has_phone_numbers,
     recipient_kind,
 )
-from notify.core.normal_forms import normalized
-from notify.core.runs import PERSON
+from notify.core.text.normal_forms import normalized
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidInput, InvalidNotification
-from notify.recipients import (
+from notify.formats.recipients import (
     canonical,
     channel_of,
     destination,

@@ -13,8 +13,8 @@ from notify.config.sequences import (
     sequence_path,
 )
 from notify.config.toml_files import misnamed_files
-from notify.core.keywords import find_keyword
-from notify.core.sequences import ACKNOWLEDGE_CODE, ACKNOWLEDGE_URL
+from notify.core.directory.keywords import find_keyword
+from notify.core.workflows.sequences import ACKNOWLEDGE_CODE, ACKNOWLEDGE_URL
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.runs import require_workflow
 from notify.templates import Template, Templates

@@ -8,8 +8,8 @@ notes the ending last, so one that has an ending has no such step left. Function
 from datetime import UTC
 from typing import Any, Final
 
-from notify.core.sequence_replies import AnsweredStep
-from notify.core.sequences import (
+from notify.core.workflows.sequence_replies import AnsweredStep
+from notify.core.workflows.sequences import (
     AcknowledgedBy,
     SequenceEnding,
     SequencePlan,

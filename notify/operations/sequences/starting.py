@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from functools import partial
 
 from notify.client import DatedClient
+from notify.core.directory.tenant import unknown_tenant_text
 from notify.core.notification import Notification
-from notify.core.tenant import unknown_tenant_text
 from notify.errors import InvalidNotification, NotifyError
 from notify.intake.accepting import Submission
 from notify.intake.sequences.request import SequenceRequest, normalize

@@ -14,11 +14,10 @@ from notify.batches.recipient_cells import (
     person_id_cell,
     split_addresses,
 )
-from notify.core.accounts import ACCOUNT_CHANNELS
-from notify.core.changes import ERASED
 from notify.core.channels import CHANNELS, PERSON_ID, RECIPIENT_CHECKS, recipient_kind
-from notify.core.recipient_syntax import trim
-from notify.core.suppression_causes import (
+from notify.core.directory.accounts import ACCOUNT_CHANNELS
+from notify.core.directory.changes import ERASED
+from notify.core.directory.suppression_causes import (
     IMPORT,
     OPTED_OUT,
     CauseKind,
@@ -29,14 +28,15 @@ from notify.core.suppression_causes import (
     says_unsubscribe,
     shortened_reason,
 )
-from notify.core.tenant import read_tenant_id
-from notify.core.times import utc
-from notify.directory.suppressions import Suppression, check_scope
+from notify.core.directory.tenant import read_tenant_id
+from notify.core.fields.recipient_syntax import trim
+from notify.core.time.times import utc
 from notify.errors import InvalidNotification
+from notify.formats.recipients import channel_of, hash_recipient, read_recipient
+from notify.formats.tables import NULLS, Columns, Table, TableRow, cell_text, plain_name
 from notify.lookup.spreadsheets import csv_cell, id_cell, possible_texts
 from notify.operations.suppressions.importing import ImportedSuppression
-from notify.recipients import channel_of, hash_recipient, read_recipient
-from notify.tables import NULLS, Columns, Table, TableRow, cell_text, plain_name
+from notify.stores.directory.suppressions import Suppression, check_scope
 
 COLUMNS: Final = (
     "channel",

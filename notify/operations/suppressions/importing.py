@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Final
 
 from notify.core.channels import has_phone_numbers
-from notify.core.suppression_causes import (
+from notify.core.directory.suppression_causes import (
     IMPORT,
     CauseKind,
     SuppressionCause,
@@ -18,9 +18,9 @@ from notify.core.suppression_causes import (
     new_cause,
     says_complaint_or_bounce,
 )
-from notify.core.times import EPOCH
-from notify.directory.suppression_edits import EditRequest, SuppressionEdit
-from notify.directory.suppressions import SuppressionList
+from notify.core.time.times import EPOCH
+from notify.stores.directory.suppression_edits import EditRequest, SuppressionEdit
+from notify.stores.directory.suppressions import SuppressionList
 
 DEFAULT_REASON: Final = "imported"
 _PAGE: Final = 500

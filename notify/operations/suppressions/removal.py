@@ -12,8 +12,8 @@ from functools import cached_property, partial
 from itertools import islice
 from typing import Final, NamedTuple
 
-from notify.core.changes import SUPPRESSIONS, Change, apply_change, suppression_subject
-from notify.core.suppression_causes import (
+from notify.core.directory.changes import SUPPRESSIONS, Change, apply_change, suppression_subject
+from notify.core.directory.suppression_causes import (
     EARLIER,
     IMPORT,
     CauseKind,
@@ -21,11 +21,11 @@ from notify.core.suppression_causes import (
     lifted_by_default,
     read_causes,
 )
-from notify.directory.suppression_edits import EditRequest, SuppressionEdit
-from notify.directory.suppressions import Suppression, other_keys
+from notify.formats.recipients import all_forms, canonical
 from notify.operations.consent import whole_histories
-from notify.recipients import all_forms, canonical
 from notify.stores import Stores
+from notify.stores.directory.suppression_edits import EditRequest, SuppressionEdit
+from notify.stores.directory.suppressions import Suppression, other_keys
 
 _PAGE: Final = 500
 _Chooser = Callable[[SuppressionCause], bool]

@@ -11,15 +11,15 @@ from notify.config.accounts import account_provider, bind, check_account, misfit
 from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.purposes import without_accounts
 from notify.config.receipts import ReceiptScope
-from notify.core.accounts import HEALTHY, AccountHealth, AccountValues, StoredAccount
-from notify.core.clock import site_now
+from notify.core.directory.accounts import HEALTHY, AccountHealth, AccountValues, StoredAccount
+from notify.core.directory.tenant import Tenant, read_tenant_id, unknown_tenant_text
 from notify.core.notification import Notification
-from notify.core.tenant import Tenant, read_tenant_id, unknown_tenant_text
-from notify.core.times import instant, micros
+from notify.core.time.clock import site_now
+from notify.core.time.times import instant, micros
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable, NotFound, UsageError
+from notify.formats.recipients.phones import has_country_code
 from notify.operations.editor import DirectoryEditor
 from notify.providers.routing import own_accounts
-from notify.recipients.phones import has_country_code
 from notify.stores import Stores
 
 _PAGE: Final = 250

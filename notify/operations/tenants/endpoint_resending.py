@@ -8,28 +8,34 @@ from datetime import datetime
 from typing import Final, NamedTuple
 from uuid import uuid4
 
-from notify.archive import DeadLetterFilter
 from notify.batches.cancelled_letters import letter_cancellations
 from notify.batches.engine import Options
 from notify.batches.replay_rules import ReplayRequest
-from notify.broker import Outgoing
-from notify.broker.topology import direct_to_queue
 from notify.client import Client
-from notify.core.clock import site_now
 from notify.core.deadletter import from_envelope
-from notify.core.endpoints import SIGNED, TEST_EVENT, StoredEndpoint, as_probe, delivery_of
+from notify.core.directory.endpoints import (
+    SIGNED,
+    TEST_EVENT,
+    StoredEndpoint,
+    as_probe,
+    delivery_of,
+)
+from notify.core.lifecycle.record import State
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.core.record import State
-from notify.directory.suppressions import stops_endpoints
+from notify.core.time.clock import site_now
 from notify.errors import InvalidNotification, NotFound, UsageError
+from notify.formats.recipients import hash_recipient
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
-from notify.ledger import LedgerEntry
 from notify.operations.retry import as_early_retry
-from notify.recipients import hash_recipient
 from notify.schedules.failed.replaying import replays_on
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.broker import Outgoing
+from notify.stores.broker.topology import direct_to_queue
+from notify.stores.directory.suppressions import stops_endpoints
+from notify.stores.ledger import LedgerEntry
 
 MAX_RESENT: Final = 1000
 # For how many seconds a resend waits for a server. Repeating the request goes on with it.

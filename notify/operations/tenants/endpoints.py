@@ -12,9 +12,8 @@ from pydantic import SecretStr
 from notify.config.profiles import shipped
 from notify.config.providers import EndpointProvider
 from notify.config.types import read_signing_secret
-from notify.core.clock import site_now
-from notify.core.endpoint_headers import origin_of, read_endpoint_headers
-from notify.core.endpoints import (
+from notify.core.directory.endpoint_headers import origin_of, read_endpoint_headers
+from notify.core.directory.endpoints import (
     CHAT_PROFILES,
     MAX_ENDPOINTS,
     ROTATION,
@@ -26,8 +25,8 @@ from notify.core.endpoints import (
     read_patterns,
     read_success_codes,
 )
-from notify.core.tenant import read_tenant_id, unknown_tenant_text
-from notify.directory.suppressions import Suppression, stops_endpoints
+from notify.core.directory.tenant import read_tenant_id, unknown_tenant_text
+from notify.core.time.clock import site_now
 from notify.errors import (
     ConfigError,
     IdReused,
@@ -35,11 +34,12 @@ from notify.errors import (
     LedgerUnavailable,
     NotFound,
 )
+from notify.formats.recipients import hash_recipient, mask
 from notify.intake.permissions import checked_recipient
 from notify.operations.editor import DirectoryEditor
 from notify.providers.http.addresses import AddressForbidden
-from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
+from notify.stores.directory.suppressions import Suppression, stops_endpoints
 
 if TYPE_CHECKING:
     from notify.lookup.deliveries import Delivery
@@ -218,7 +218,7 @@ class Endpoints(DirectoryEditor):
 
     def secret(self, tenant: str | int, id: str) -> str | None:
         """Returns an endpoint's secret, and records that in the audit log. Needs the archive."""
-        from notify.archive.actions import note_action
+        from notify.stores.archive.actions import note_action
 
         stored = self.stored(tenant, id)
         subject = f"{stored.tenant} {stored.id}"

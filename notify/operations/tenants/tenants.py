@@ -4,20 +4,20 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from notify.core.email_fields import read_mailbox
-from notify.core.properties import PropertyValue, read_name, read_properties
-from notify.core.tenant import (
+from notify.core.directory.properties import PropertyValue, read_name, read_properties
+from notify.core.directory.tenant import (
     Tenant,
     check_color,
     check_logo_url,
     read_tenant_id,
     unknown_tenant_text,
 )
-from notify.directory.people import Choices
+from notify.core.fields.email_fields import read_mailbox
 from notify.errors import InvalidNotification, LedgerUnavailable, NotFound
 from notify.intake.building import check_sender
 from notify.intake.person_changes import read_choices
 from notify.operations.editor import DirectoryEditor
+from notify.stores.directory.people import Choices
 
 _PAGE: Final = 250
 

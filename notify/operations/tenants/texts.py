@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 from notify.config.languages import requested_language
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.clock import site_now
+from notify.core.directory.tenant import Tenant, read_tenant_id, unknown_tenant_text
 from notify.core.notification import Notification
-from notify.core.tenant import Tenant, read_tenant_id, unknown_tenant_text
+from notify.core.time.clock import site_now
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.building import prepare
 from notify.operations.editor import DirectoryEditor

@@ -14,13 +14,13 @@ from notify.config.email_placeholders import ADDRESS_VALUES, differs_from_name
 from notify.config.profiles import Profile
 from notify.config.providers import ProfileProvider
 from notify.config.receipts import ReceiptAddress
-from notify.core.attachments import Attachment
 from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT, LeftOut
-from notify.core.email_fields import Mailbox
-from notify.core.media_types import outgoing_type
+from notify.core.fields.attachments import Attachment
+from notify.core.fields.email_fields import Mailbox
+from notify.core.fields.media_types import outgoing_type
+from notify.core.fields.recipient_syntax import address_problem
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, Outcome, PermanentFailure, Reason
-from notify.core.recipient_syntax import address_problem
 from notify.errors import ConfigError
 from notify.providers.email.conversion import list_headers
 from notify.providers.email.header_values import encode_mailbox

@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Final
 
 from notify.config.providers import AnyProvider
-from notify.core import mime
-from notify.core.email_fields import (
+from notify.core.fields import mime
+from notify.core.fields.email_fields import (
     MAX_HEADERS,
     Mailbox,
     check_header_name,
@@ -21,18 +21,18 @@ from notify.core.email_fields import (
     read_header,
     read_mailbox,
 )
+from notify.core.fields.recipient_syntax import unsubscribe_problem
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, Reason
-from notify.core.recipient_syntax import unsubscribe_problem
 from notify.errors import InvalidNotification
-from notify.mail.charsets import declaring_utf8
-from notify.mail.headers import readable
-from notify.mail.layout import ConversionLoss, MailLayout, ShownText
-from notify.mail.parts import header_reader
+from notify.formats.mail.charsets import declaring_utf8
+from notify.formats.mail.headers import readable
+from notify.formats.mail.layout import ConversionLoss, MailLayout, ShownText
+from notify.formats.mail.parts import header_reader
+from notify.formats.recipients.addressees import mailboxes_in, name_of_recipient
 from notify.providers.capabilities import cannot_send
 from notify.providers.email.converted_files import ConvertedFiles
 from notify.providers.email.finished import ONE_CLICK, one_click_link
-from notify.recipients.addressees import mailboxes_in, name_of_recipient
 from notify.templates.html_text import html_to_text
 
 # The field ``headers`` does not allow these, because Notify writes them for other email.

@@ -9,12 +9,12 @@ from urllib.parse import unquote
 
 from notify.config.email_placeholders import is_mistyped
 from notify.config.providers import AnyProvider, ProfileProvider
-from notify.core import mime
-from notify.core.attachments import Attachment
-from notify.core.media_types import MEDIA_TYPE, UNKNOWN_TYPE, media_type
-from notify.mail.charsets import decode
-from notify.mail.layout import ENCLOSED_TYPES, ConversionLoss
-from notify.mail.parts import bytes_of, file_name, parameter
+from notify.core.fields import mime
+from notify.core.fields.attachments import Attachment
+from notify.core.fields.media_types import MEDIA_TYPE, UNKNOWN_TYPE, media_type
+from notify.formats.mail.charsets import decode
+from notify.formats.mail.layout import ENCLOSED_TYPES, ConversionLoss
+from notify.formats.mail.parts import bytes_of, file_name, parameter
 
 # A cid: URL anywhere, or any other URL from which an element or a style loads something. Between
 # quotes, the former may have spaces and parentheses, as the file name from which it was made.

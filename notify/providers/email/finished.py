@@ -4,9 +4,9 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from notify.core import mime
+from notify.core.fields import mime
 from notify.core.notification import Notification
-from notify.recipients.addressees import ADDRESSEE_HEADERS
+from notify.formats.recipients.addressees import ADDRESSEE_HEADERS
 
 ONE_CLICK: Final = {"List-Unsubscribe-Post": "List-Unsubscribe=One-Click"}
 _HTTPS_LINK: Final = re.compile(r"<\s*(https://[^<>]+)>", re.IGNORECASE)

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import idna
 
-from notify.core.email_fields import MAX_NAME, Mailbox
+from notify.core.fields.email_fields import MAX_NAME, Mailbox
 
 # The limits for a header's text and a piece of a file name leave room for the rest of the line.
 _MAX_PLAIN_HEADER: Final = 60

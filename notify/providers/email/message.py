@@ -18,15 +18,17 @@ from urllib.parse import quote
 from notify.config import AttachmentSettings
 from notify.config.dkim import DkimSettings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
-from notify.core.attachments import Attachment
 from notify.core.copies import LeftOut
-from notify.core.email_fields import COPY_FIELDS, THREAD_HEADERS, Mailbox
-from notify.core.media_types import outgoing_type
+from notify.core.fields.attachments import Attachment
+from notify.core.fields.email_fields import COPY_FIELDS, THREAD_HEADERS, Mailbox
+from notify.core.fields.media_types import outgoing_type
+from notify.core.fields.recipient_syntax import quoted_address
+from notify.core.fields.thread_ids import message_id_prefix, newest_ids
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
-from notify.core.recipient_syntax import quoted_address
-from notify.core.thread_ids import message_id_prefix, newest_ids
 from notify.errors import ConfigError
+from notify.formats.recipients.addressees import name_of_recipient
+from notify.formats.recipients.copies import copies_of
 from notify.providers.email.finished import ONE_CLICK, completed
 from notify.providers.email.header_values import (
     ascii_address,
@@ -37,8 +39,6 @@ from notify.providers.email.header_values import (
 )
 from notify.providers.email.mime_bytes import as_bytes, set_text
 from notify.providers.email.seven_bits import in_seven_bits
-from notify.recipients.addressees import name_of_recipient
-from notify.recipients.copies import copies_of
 
 # Some relays refuse a long header, even if it is folded. This also fits one line, for APIs.
 _MAX_THREAD_IDS: Final = 900

@@ -4,12 +4,12 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from notify.core import mime
-from notify.mail.headers import as_encoded_words
-from notify.mail.parts import file_name, header_reader
+from notify.core.fields import mime
+from notify.formats.mail.headers import as_encoded_words
+from notify.formats.mail.parts import file_name, header_reader
+from notify.formats.recipients.addressees import mailboxes_in
 from notify.providers.email.finished import WITH_MAILBOXES
 from notify.providers.email.header_values import ascii_address, filename_parameter, mailbox_header
-from notify.recipients.addressees import mailboxes_in
 
 _WITH_FILE_NAMES: Final = ("content-type", "content-disposition")
 _NAME_PARAMETER: Final = re.compile(

@@ -35,7 +35,6 @@ from notify.config.certificates import tls_reason, verifying_context
 from notify.config.providers import SmtpProvider
 from notify.config.receipts import ReceiptAddress
 from notify.core.copies import LeftOut
-from notify.core.lifetimes import has_expired
 from notify.core.notification import Notification
 from notify.core.outcomes import (
     Accepted,
@@ -46,6 +45,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
     drop_tracebacks,
 )
+from notify.core.time.lifetimes import has_expired
 from notify.providers.email.message import Mail, MailComposer
 from notify.providers.email.smtp_hints import NO_STARTTLS, connection_hint, login_hint
 from notify.providers.email.smtp_replies import (

@@ -16,8 +16,8 @@ from botocore.exceptions import ClientError, NoCredentialsError
 from botocore.session import Session
 
 from notify.core.outcomes import Reason
-from notify.loop import Flag
 from notify.providers.failures import login_failure
+from notify.runtime.loop import Flag
 
 # Seconds. botocore answers from memory until it begins to renew, minutes before the expiry.
 _ASK_EVERY: Final = 5.0

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from time import monotonic
 
 from notify.core.outcomes import Reason, TemporaryFailure
-from notify.loop import Lock
+from notify.runtime.loop import Lock
 
 
 class ConnectionGate:

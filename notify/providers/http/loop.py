@@ -6,8 +6,8 @@ from typing import Final
 
 import pycurl
 
-from notify.loop import Wakeup
 from notify.providers.http.pycurl_internals import abort_transfer
+from notify.runtime.loop import Wakeup
 
 _CHECK_EVERY: Final = 0.1
 # The loop itself keeps only weak references to its tasks.

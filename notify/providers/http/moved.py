@@ -1,7 +1,7 @@
 """Reads the new id of a recipient from a refusal, as for a Telegram group. Pure."""
 
 from notify.config.profiles import OF_RECIPIENT, ResponseSpec
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
 from notify.providers.http.answers import PROVIDER_ID, find
 from notify.providers.http.client import Response
 

@@ -5,7 +5,7 @@ from typing import Any
 from notify.config.old_providers import OldAnswerRule, OldAnswers
 from notify.config.profiles import CodeRule, ResponseSpec
 from notify.core.outcomes import Reason
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
 from notify.providers.http.answers import find, same_code
 from notify.providers.http.client import Response
 

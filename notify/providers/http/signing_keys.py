@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from notify.config.profiles import OF_KEY, PLACEHOLDER, JwtSpec
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
 from notify.providers.http.placeholders import fill_pairs
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey

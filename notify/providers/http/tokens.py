@@ -25,12 +25,12 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.core.untrusted_json import read_json
-from notify.loop import Lock
+from notify.core.text.untrusted_json import read_json
 from notify.providers.failures import login_failure
 from notify.providers.http.answers import classify, find, read_body
 from notify.providers.http.client import HttpClient, Request
 from notify.providers.http.placeholders import add_query, encode_body, fill_pairs, fill_url
+from notify.runtime.loop import Lock
 
 # A token must fit into a URL, a header and JSON, and be long enough to be redacted.
 _TOKEN: Final = re.compile(r"[!-~]{3,8192}")

@@ -21,10 +21,10 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
 )
 
-from notify.core.devices import Device
+from notify.core.fields.devices import Device
+from notify.formats.recipients import canonical
 from notify.providers.http.client import Request
 from notify.providers.http.signing_keys import load_jwk, load_key
-from notify.recipients import canonical
 
 _RECORD_SIZE: Final = 4096
 _LAST_RECORD: Final = b"\x02"

@@ -8,9 +8,9 @@ from notify.config.accounts import number_key, numbers_in
 from notify.config.profiles import ReplySpec
 from notify.config.receipts import ReceiptScope
 from notify.config.vendor_accounts import on_same_account
+from notify.core.directory.replies import ReplyText, is_in_conversation
 from notify.core.labels import InternalLabels
-from notify.core.record import NotificationRecord
-from notify.core.replies import ReplyText, is_in_conversation
+from notify.core.lifecycle.record import NotificationRecord
 from notify.errors import LedgerUnavailable
 from notify.providers.receipts import reply_fields as fields
 

@@ -16,13 +16,13 @@ from typing import Final
 from notify.config import Settings
 from notify.config.profiles import ReceiptSpec
 from notify.config.receipts import ReceiptScope
-from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import ForgedReceipt, InvalidInput
+from notify.formats.recipients import canonical, hash_recipient
 from notify.providers.receipts.plain_bounces import read_plain_bounce
 from notify.providers.receipts.reading import bare_address, read_receipt
 from notify.providers.receipts.returned_mail import Fields, ReturnedMail, read_returned_mail
 from notify.providers.receipts.smtp_reports import AFTER_RCPT
-from notify.recipients import canonical, hash_recipient
 
 _MAX_REPORTS: Final = 100
 _KEYWORD: Final = re.compile(r"[a-z-]*")

@@ -21,10 +21,11 @@ from notify.config.profiles import REASONS, ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
 from notify.config.zonenames import zone
 from notify.core.channels import CHANNELS, has_phone_numbers
+from notify.core.lifecycle.receipts import CLICK_CODE, DeliveryReceipt, ReceiptState
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import DeliveryFailure, Reason
-from notify.core.receipts import CLICK_CODE, DeliveryReceipt, ReceiptState
 from notify.errors import ForgedReceipt, InvalidInput
+from notify.formats.recipients import hash_recipient
 from notify.providers.http.answers import (
     PROVIDER_ID,
     ParsedBody,
@@ -37,7 +38,6 @@ from notify.providers.receipts.events import has_values, split_events
 from notify.providers.receipts.reply_fields import decode_text, read_field
 from notify.providers.receipts.signatures import CHECKS, VendorRequest
 from notify.providers.receipts.smtp_reports import judge_report
-from notify.recipients import hash_recipient
 
 _GENERATION: Final = re.compile(r"[1-9][0-9]{0,8}")
 # An unlisted code or status is kept unless it could be a phone number, an address or a sentence.

@@ -12,16 +12,16 @@ from typing import Any, Final, NamedTuple
 from notify.config import AnyProvider, ProfileProvider, Settings
 from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
-from notify.core.clock import site_now
-from notify.core.keywords import find_button_keyword, find_keyword, keyword_form
-from notify.core.replies import Reply, ReplyText
-from notify.core.sequence_replies import may_end_a_sequence
+from notify.core.directory.keywords import find_button_keyword, find_keyword, keyword_form
+from notify.core.directory.replies import Reply, ReplyText
+from notify.core.time.clock import site_now
+from notify.core.workflows.sequence_replies import may_end_a_sequence
+from notify.formats.recipients import hash_recipient
 from notify.providers.http.answers import first
 from notify.providers.receipts import reply_fields as fields
 from notify.providers.receipts.addressees import Addressee, FindOwner, addressee_of
 from notify.providers.receipts.events import has_values
 from notify.providers.receipts.reading import IgnoredEvent, is_listed, read_time
-from notify.recipients import hash_recipient
 
 # Characters. This is more than 30 segments, and fits into a webhook.
 _MAX_TEXT: Final = 5000

@@ -8,8 +8,8 @@ from typing import Any, Final
 from notify.config.profiles import ReplySpec
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.errors import InvalidNotification
+from notify.formats.recipients import other_forms, read_recipient
 from notify.providers.http.answers import find, first
-from notify.recipients import other_forms, read_recipient
 
 _MAX_FIELD: Final = 100
 # A short code, a name, or an address in a chat service.

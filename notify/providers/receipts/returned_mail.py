@@ -13,8 +13,8 @@ from email.message import Message
 from typing import Final, cast
 
 from notify.errors import InvalidInput
-from notify.mail.charsets import decode
-from notify.mail.headers import readable
+from notify.formats.mail.charsets import decode
+from notify.formats.mail.headers import readable
 
 Fields = dict[str, str]
 """Unfolded header fields, by their names in lower case."""

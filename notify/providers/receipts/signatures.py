@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
 from notify.providers.http.answers import find
 from notify.providers.webhooks.standard_webhooks import rejection_reason
 

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
 from notify.config import ProfileProvider, SmtpProvider
 from notify.core.outcomes import DeliveryFailure
-from notify.core.untrusted_json import read_json
+from notify.core.text.untrusted_json import read_json
 from notify.errors import ForgedReceipt, Unavailable
 from notify.providers.http.client import HttpClient, Request, Response
 

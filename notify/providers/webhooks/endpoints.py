@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from notify.config.providers import EndpointProvider
 from notify.config.types import is_loopback
-from notify.core.endpoint_headers import origin_of
-from notify.core.endpoints import SIGNED, Credentials, chat_text
+from notify.core.directory.endpoint_headers import origin_of
+from notify.core.directory.endpoints import SIGNED, Credentials, chat_text
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted
 from notify.providers.http.addresses import AddressForbidden, AddressGuard

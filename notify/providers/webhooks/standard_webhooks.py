@@ -15,8 +15,8 @@ from typing import Final
 
 from standardwebhooks import Webhook
 
-from notify.core.exact_json import compact_json
-from notify.core.untrusted_json import read_json
+from notify.core.text.exact_json import compact_json
+from notify.core.text.untrusted_json import read_json
 
 # The clock difference that the Standard Webhooks libraries accept, in either direction.
 TOLERANCE: Final = 300.0

@@ -7,13 +7,14 @@ from datetime import datetime
 from functools import cache, partial
 from typing import Final
 
-from notify.broker.publisher import publish_outcome
 from notify.client import Sent
 from notify.config import Settings
 from notify.core.notification import Notification
-from notify.core.times import EPOCH
+from notify.core.time.times import EPOCH
 from notify.errors import InvalidNotification, NotifyError, Unavailable, Unconfirmed
 from notify.intake.fairness import Fairness, route_of, sender_name
+from notify.runtime.telemetry.logs import event
+from notify.runtime.telemetry.metrics import BeatMetrics, ProcessMetrics
 from notify.schedules.applications import without_revoked
 from notify.schedules.beat.batch_processes import BatchProcesses
 from notify.schedules.beat.firing import RETRY_AFTER, Firing, publish
@@ -27,8 +28,7 @@ from notify.schedules.storage.entry import QUARANTINED, Entry
 from notify.schedules.storage.entry_store import CHUNK
 from notify.schedules.store import Schedules
 from notify.stores import Stores
-from notify.telemetry.logs import event
-from notify.telemetry.metrics import BeatMetrics, ProcessMetrics
+from notify.stores.broker.publisher import publish_outcome
 from notify.templates import Templates
 
 log = logging.getLogger("notify.schedules.dispatch")

@@ -14,10 +14,11 @@ from typing import Final
 
 from notify.client import InternalClient
 from notify.core.labels import REPLANNED_LABEL
-from notify.core.local_time import Lateness
 from notify.core.notification import Notification
-from notify.core.times import EPOCH
+from notify.core.time.local_time import Lateness
+from notify.core.time.times import EPOCH
 from notify.errors import ConfigError, InvalidNotification, NotifyError, Unavailable, Unconfirmed
+from notify.runtime.telemetry.logs import event, safe_traceback
 from notify.schedules.begun import reached_until
 from notify.schedules.editing import addressee
 from notify.schedules.failed.failures import without_directories
@@ -26,7 +27,6 @@ from notify.schedules.planning import FiringPlan
 from notify.schedules.schedule import Schedule, batch_name, notification
 from notify.schedules.storage.entry import ENDED, QUARANTINED, Entry, Occurrence, Position
 from notify.schedules.store import Schedules
-from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger("notify.schedules.firing")
 

@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterator
 from datetime import datetime
 from typing import Final
 
-from notify.redis_client.sweeps import Sweeper
+from notify.runtime.telemetry.logs import event
+from notify.runtime.telemetry.metrics import BeatMetrics
 from notify.schedules.applications import is_valid_again
 from notify.schedules.beat.retiming import Retimer
 from notify.schedules.files import lost_by_page
 from notify.schedules.storage.entry import QUARANTINED
 from notify.schedules.storage.entry_store import CHUNK
 from notify.schedules.store import Schedules
-from notify.telemetry.logs import event
-from notify.telemetry.metrics import BeatMetrics
+from notify.stores.redis.sweeps import Sweeper
 
 log = logging.getLogger("notify.schedules.housekeeping")
 

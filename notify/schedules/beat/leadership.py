@@ -6,7 +6,7 @@ import socket
 import uuid
 from typing import Any, Final
 
-from notify.redis_client.connection import Command, Script, SharedRedis, translated
+from notify.stores.redis.connection import Command, Script, SharedRedis, translated
 
 log = logging.getLogger("notify.schedules.leadership")
 

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from notify.config.zone_rules import current_rules
-from notify.redis_client.sweeps import Sweeper
+from notify.runtime.telemetry.logs import event
 from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
-from notify.telemetry.logs import event
+from notify.stores.redis.sweeps import Sweeper
 
 log = logging.getLogger("notify.schedules.retiming")
 

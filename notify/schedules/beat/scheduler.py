@@ -21,14 +21,16 @@ from celery import Celery
 from celery.beat import Service
 from redis.exceptions import LockError
 
-from notify.broker.queues import count_queues
-from notify.broker.topology import work_queue
 from notify.config import Settings
 from notify.config.platform import waits_for_servers
-from notify.core.clock import SITE_CLOCK
+from notify.core.time.clock import SITE_CLOCK
 from notify.errors import LedgerUnavailable, NotifyError
-from notify.redis_client.connection import open_redis
-from notify.redis_client.sweeps import Sweeper
+from notify.runtime.telemetry.logs import event, recurring, safe_traceback
+from notify.runtime.telemetry.memory import tune_garbage_collector
+from notify.runtime.telemetry.metrics import BeatMetrics
+from notify.runtime.telemetry.port import open_port
+from notify.runtime.telemetry.reloading import Reloader, adopt_log, adoptable, start_log
+from notify.runtime.telemetry.systemd import Reporter, tell_stopping
 from notify.schedules.beat.clock import TrustedClock
 from notify.schedules.beat.dispatch import Dispatcher
 from notify.schedules.beat.firing import AWAITING_RESTORE
@@ -39,19 +41,17 @@ from notify.schedules.snapshots import delete_abandoned
 from notify.schedules.storage.entry_store import CHUNK, DueEntries
 from notify.schedules.storage.upcoming import Overtaking
 from notify.schedules.store import Schedules
-from notify.stores.archive_probe import ArchiveProbe
+from notify.stores.broker.celery_app import make_app
+from notify.stores.broker.queues import count_queues
+from notify.stores.broker.topology import work_queue
 from notify.stores.clock import set_clock
+from notify.stores.losses.archive_probe import ArchiveProbe
+from notify.stores.losses.sharing import announcing_archive
+from notify.stores.redis.connection import open_redis
+from notify.stores.redis.sweeps import Sweeper
 from notify.stores.redis_check import check_redis
-from notify.stores.sharing import announcing_archive
 from notify.stores.waiting import when_available
-from notify.telemetry.logs import event, recurring, safe_traceback
-from notify.telemetry.memory import tune_garbage_collector
-from notify.telemetry.metrics import BeatMetrics
-from notify.telemetry.port import open_port
-from notify.telemetry.reloading import Reloader, adopt_log, adoptable, start_log
-from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.templates.directory import FollowedTemplates
-from notify.worker.app import make_app
 
 log = logging.getLogger("notify.schedules.beat")
 

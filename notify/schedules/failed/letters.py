@@ -6,16 +6,16 @@ from typing import NamedTuple
 
 from notify.core.deadletter import DeadLetter, fingerprint, from_envelope
 from notify.core.labels import REPLANNED_LABEL
-from notify.core.local_time import Lateness
 from notify.core.message import Envelope
 from notify.core.placeholders import AUDIENCE_RECIPIENT
+from notify.core.time.local_time import Lateness
 from notify.errors import InvalidNotification
-from notify.ledger.scripts import ANY_CONTENT
 from notify.schedules.begun import reached_until
 from notify.schedules.publishing import prepare_accepted
 from notify.schedules.schedule import firing_id, notification, recorded_labels
 from notify.schedules.storage.entry import Entry
 from notify.schedules.storage.entry_store import EntryStore
+from notify.stores.ledger.scripts import ANY_CONTENT
 
 
 class UnqueuedOccurrence(NamedTuple):

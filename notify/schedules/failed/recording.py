@@ -16,14 +16,14 @@ from notify.client import InternalClient
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.errors import ShardUnavailable
-from notify.ledger.corrections import UnqueuedEnd
+from notify.runtime.telemetry.logs import event, recurring
 from notify.schedules.failed.failures import RECORD_EVERY, FailedOccurrences
 from notify.schedules.failed.letters import UnqueuedOccurrence, unqueued
 from notify.schedules.schedule import firing_id
 from notify.schedules.storage.entry import Entry
 from notify.schedules.storage.entry_store import CHUNK
 from notify.schedules.store import Schedules
-from notify.telemetry.logs import event, recurring
+from notify.stores.ledger.corrections import UnqueuedEnd
 
 log = logging.getLogger("notify.schedules.recording")
 

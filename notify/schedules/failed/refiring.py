@@ -11,7 +11,7 @@ from notify.batches.old_letters import was_never_queued
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import LeftOutReason, ReplayRequest
 from notify.client import InternalClient
-from notify.core.clock import site_now
+from notify.core.time.clock import site_now
 from notify.errors import NotFound, PublishError, StoreUnavailable, UsageError
 from notify.schedules.failed.recording import record_failures
 from notify.schedules.failed.replaying import replays_on

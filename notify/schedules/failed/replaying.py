@@ -16,12 +16,12 @@ from notify.batches.old_letters import was_never_queued
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import CurrentOccurrence, LeftOutReason
 from notify.config import Settings
-from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
-from notify.core.exact_json import compact_json
 from notify.core.labels import REPLANNED_LABEL, InternalLabels
-from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import Notification
+from notify.core.text.exact_json import compact_json
+from notify.core.time.clock import site_now
+from notify.core.time.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.schedules.beat.firing import AWAITING_RESTORE
 from notify.schedules.failed.failures import without_directories

@@ -13,8 +13,8 @@ from pydantic import ValidationError
 
 from notify.config.cron import first_instant
 from notify.config.zone_rules import offset_at, same_local_time
-from notify.core.local_time import FIRST_ZONE
 from notify.core.message import TASK
+from notify.core.time.local_time import FIRST_ZONE
 from notify.schedules import once
 from notify.schedules.begun import BegunOccurrence, after_begun, is_planned
 from notify.schedules.failed.failures import FailedOccurrences

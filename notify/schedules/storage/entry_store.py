@@ -24,19 +24,10 @@ from itertools import islice
 from typing import Any, Final, Self, TypeVar
 
 from notify.config import Settings
-from notify.core.changes import ERASED, person_subject
-from notify.core.logged_send_at import RequestIdentity
-from notify.core.times import instant
-from notify.directory.erasures import ErasedAddresses
-from notify.directory.restore.sync import ChangeSync
-from notify.directory.tenants import TenantStore
+from notify.core.directory.changes import ERASED, person_subject
+from notify.core.lifecycle.logged_send_at import RequestIdentity
+from notify.core.time.times import instant
 from notify.errors import ShardUnavailable
-from notify.ledger import Ledger
-from notify.ledger.cancellations import APPLICATION, LABEL, RECIPIENT, SCHEDULE
-from notify.ledger.scripts import NOTE_FUNCTIONS
-from notify.redis_client.cluster import connect
-from notify.redis_client.connection import Command, Replication, Script, SharedRedis, translated
-from notify.redis_client.durability import wait_until_durable
 from notify.schedules.names import application_of
 from notify.schedules.storage.entry import (
     CANCELLED_BELOW,
@@ -70,9 +61,18 @@ from notify.schedules.storage.stops import (
     stop_argument,
     stop_subject,
 )
-from notify.stores.archive_probe import ArchiveProbe
-from notify.stores.archivers import ArchiverNotes
-from notify.stores.loss_check import notice_loss
+from notify.stores.directory.erasures import ErasedAddresses
+from notify.stores.directory.tenants import TenantStore
+from notify.stores.ledger import Ledger
+from notify.stores.ledger.cancellations import APPLICATION, LABEL, RECIPIENT, SCHEDULE
+from notify.stores.ledger.scripts import NOTE_FUNCTIONS
+from notify.stores.losses.archive_probe import ArchiveProbe
+from notify.stores.losses.archivers import ArchiverNotes
+from notify.stores.losses.loss_check import notice_loss
+from notify.stores.losses.sync import ChangeSync
+from notify.stores.redis.cluster import connect
+from notify.stores.redis.connection import Command, Replication, Script, SharedRedis, translated
+from notify.stores.redis.durability import wait_until_durable
 from notify.templates import Templates
 
 # Entries that are read and written together.

@@ -7,7 +7,7 @@ the entry's hash.
 import json
 from typing import Final
 
-from notify.core.times import instant
+from notify.core.time.times import instant
 from notify.schedules.schedule import with_flat_file
 
 WATERMARK: Final = "w"

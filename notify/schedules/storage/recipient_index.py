@@ -20,13 +20,13 @@ from hashlib import blake2b
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.email_fields import COPY_FIELDS, Mailbox
+from notify.core.directory.person import person_key
+from notify.core.fields.email_fields import COPY_FIELDS, Mailbox
 from notify.core.labels import InternalLabels
-from notify.core.person import person_key
-from notify.ledger.cancellations import APPLICATION, LABEL, TEMPLATE, selectors
-from notify.recipients import hash_recipient
-from notify.redis_client.connection import Script, SharedRedis, translated
+from notify.formats.recipients import hash_recipient
 from notify.schedules.schedule import Schedule
+from notify.stores.ledger.cancellations import APPLICATION, LABEL, TEMPLATE, selectors
+from notify.stores.redis.connection import Script, SharedRedis, translated
 
 _PAGE: Final = 200
 _FILLED: Final = "filled"

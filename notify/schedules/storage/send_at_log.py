@@ -1,19 +1,19 @@
-"""Logs each waiting ``send_at`` as its entry is written; see ``core.logged_send_at``."""
+"""Logs each waiting ``send_at`` as its entry is written; see ``core.lifecycle.logged_send_at``."""
 
 import json
 from typing import Final
 
 from notify.config import Settings
-from notify.core.changes import SCHEDULE_STOPS
-from notify.core.conditions import without_conditions
+from notify.core.directory.changes import SCHEDULE_STOPS
 from notify.core.labels import SECRET_LABEL, has_internal_prefix, without_labels
-from notify.core.logged_send_at import OF_REQUEST, SEND_ATS, LoggedSendAt, RequestIdentity
-from notify.directory.cancellations import hashed_selector
-from notify.ledger.cancellations import selectors
+from notify.core.lifecycle.logged_send_at import OF_REQUEST, SEND_ATS, LoggedSendAt, RequestIdentity
+from notify.core.workflows.conditions import without_conditions
 from notify.schedules.schedule import recorded_labels
 from notify.schedules.storage.entry import Entry
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.storage.stops import stop_subject
+from notify.stores.directory.cancellations import hashed_selector
+from notify.stores.ledger.cancellations import selectors
 
 MAX_LOG: Final = 100_000
 """Nothing is added to a change log of this length, so that it cannot fill Redis."""

@@ -11,18 +11,18 @@ from datetime import datetime
 from hashlib import blake2b
 from typing import Final, Literal
 
-from notify.core.broadcasts import without_people
-from notify.core.changes import SCHEDULE_STOPS
-from notify.core.email_fields import COPY_FIELDS
+from notify.core.directory.changes import SCHEDULE_STOPS
+from notify.core.directory.tenant import Tenant
+from notify.core.fields.email_fields import COPY_FIELDS
 from notify.core.labels import InternalLabels
-from notify.core.tenant import Tenant
-from notify.core.times import micros
-from notify.directory.changes import CHANGE_FUNCTIONS
-from notify.directory.facts import FACT_FUNCTIONS
-from notify.recipients import hash_recipient
-from notify.recipients.copies import without_copies
+from notify.core.time.times import micros
+from notify.core.workflows.broadcasts import without_people
+from notify.formats.recipients import hash_recipient
+from notify.formats.recipients.copies import without_copies
 from notify.schedules.schedule import Schedule
 from notify.schedules.storage.recipient_index import recipient_keys
+from notify.stores.directory.changes import CHANGE_FUNCTIONS
+from notify.stores.directory.facts import FACT_FUNCTIONS
 
 TENANT_DELETED: Final = "its tenant was deleted, so it is paused"
 StopEvent = Literal["removed", "paused", "started"]

@@ -8,14 +8,14 @@ from itertools import islice
 from math import inf
 from typing import Any, Final
 
-from notify.core.pages import Page
+from notify.core.storage.pages import Page
 from notify.errors import InvalidInput
 from notify.intake.fairness import ALLOWANCE, sender_name
-from notify.redis_client.connection import translated
 from notify.schedules.names import application_of, sender_of
 from notify.schedules.storage.entry import ENDED, QUARANTINED, STATES, Entry
 from notify.schedules.storage.entry_store import CHUNK, chunks
 from notify.schedules.store import Schedules
+from notify.stores.redis.connection import translated
 
 # The work for one page: names that are compared with the prefix, and entries that are read.
 _MAX_NAMES: Final = 10_000

@@ -8,13 +8,13 @@ from typing import Any, Final
 from pydantic import BaseModel
 
 from notify.config.api_keys import ApiKey
-from notify.core.attachments import Attachment
+from notify.core.fields.attachments import Attachment
 from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake import SendRequest
 from notify.intake.accepting import Submission
 from notify.intake.keyed_requests import accept_requests, submit_request
-from notify.ledger.admissions import Allowance
 from notify.schedules.once import read_timing
+from notify.stores.ledger.admissions import Allowance
 from notify.web.api.incidents import cancel_overtaken, note_event
 from notify.web.api.models import (
     AcceptedNotification,

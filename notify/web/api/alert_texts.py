@@ -22,7 +22,7 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 
 from notify.config.channels import TextSettings
-from notify.core.segments import prepare_text
+from notify.core.fields.segments import prepare_text
 from notify.web.api.inputs import empty_as_map, number_as_text, read_row
 
 MAX_ALERTS: Final = 50_000

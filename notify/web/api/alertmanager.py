@@ -27,7 +27,7 @@ from notify.core.labels import INCIDENT_LABEL, RESOLVES_LABEL
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable, NotifyError
 from notify.intake.accepting import Submission
 from notify.operations.cancelling.by_id import cancel_id
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
 from notify.web.api.accepting import accept_all, batch_answer, submit_new
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
 from notify.web.api.alert_texts import AlertGroup, built_in_content

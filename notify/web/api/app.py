@@ -4,7 +4,7 @@ from typing import Final
 
 from fastapi import FastAPI
 
-from notify.telemetry.tracing import span_source
+from notify.runtime.telemetry.tracing import span_source
 from notify.web.api import (
     accounts,
     alertmanager,

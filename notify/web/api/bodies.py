@@ -13,8 +13,8 @@ from fastapi.exceptions import RequestValidationError
 from pydantic import BaseModel, ValidationError
 from starlette.requests import ClientDisconnect
 
-from notify.core.exact_json import read_number
-from notify.core.untrusted_json import MAX_JSON_DEPTH
+from notify.core.text.exact_json import read_number
+from notify.core.text.untrusted_json import MAX_JSON_DEPTH
 from notify.errors import InvalidNotification
 from notify.web.api.headers import header
 from notify.web.api.json_outline import containers_at, count_values, is_deeper_than, outline_of

@@ -5,8 +5,8 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, ConfigDict, Field
 
-from notify.core.broadcasts import MAX_LISTED, MAX_TOPICS
-from notify.core.record import State
+from notify.core.lifecycle.record import State
+from notify.core.workflows.broadcasts import MAX_LISTED, MAX_TOPICS
 from notify.web.api.inputs import IsoTime, TenantId, as_list, integer_as_text
 from notify.web.api.models import (
     FamilyStatus,

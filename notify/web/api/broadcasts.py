@@ -8,17 +8,17 @@ from starlette.routing import Match
 from starlette.types import Scope
 
 from notify.config.api_keys import ApiKey
-from notify.core.record import State
+from notify.core.lifecycle.record import State
 from notify.errors import NotFound
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.intake.keyed_requests import submit_request
 from notify.intake.permissions import id_from_text
-from notify.ledger.admissions import IdUse
 from notify.lookup.broadcasts import broadcast_status, missed_runs
 from notify.operations.cancelling.family import cancel_broadcast
 from notify.operations.cancelling.withdraw import withdraw_broadcast
 from notify.schedules.once import read_timing
+from notify.stores.ledger.admissions import IdUse
 from notify.web.api.accepting import accept_all, single_answer
 from notify.web.api.access import KeyedRoute, ReadKey, key_with, require_scope
 from notify.web.api.broadcast_models import (

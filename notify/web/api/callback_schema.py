@@ -6,8 +6,8 @@ from typing import Annotated, Literal
 from fastapi import APIRouter, Header, Response
 from pydantic import BaseModel, ConfigDict, Field
 
-from notify.core.record import State
-from notify.core.sequences import AcknowledgedBy
+from notify.core.lifecycle.record import State
+from notify.core.workflows.sequences import AcknowledgedBy
 
 router = APIRouter(tags=["callbacks"])
 

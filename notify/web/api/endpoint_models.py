@@ -5,8 +5,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, ConfigDict, Field
 
-from notify.core.endpoints import MAX_PATTERNS
-from notify.core.record import State
+from notify.core.directory.endpoints import MAX_PATTERNS
+from notify.core.lifecycle.record import State
 from notify.web.api.inputs import IsoTimeWithOffset, as_list, empty_as_map, integer_as_text
 from notify.web.api.models import LabelsField, Priority, _Answer, _at_most, _Request
 

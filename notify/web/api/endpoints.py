@@ -11,13 +11,13 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Path, Query, Response
 
 from notify.config.api_keys import ApiKey
-from notify.core.record import State
+from notify.core.lifecycle.record import State
 from notify.errors import NotFound
+from notify.formats.recipients import mask
 from notify.intake.permissions import require_listed
 from notify.lookup.deliveries import list_deliveries
 from notify.operations.tenants.endpoint_resending import resend, send_test
 from notify.operations.tenants.endpoints import Endpoint, Endpoints
-from notify.recipients import mask
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, key_with
 from notify.web.api.endpoint_models import (
     DeliveryPage,

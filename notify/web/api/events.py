@@ -5,7 +5,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Path, Request, Response
 
-from notify.core.tenant import read_tenant_id
+from notify.core.directory.tenant import read_tenant_id
 from notify.intake import SendRequest
 from notify.intake.events import as_event
 from notify.intake.keyed_requests import submit_request

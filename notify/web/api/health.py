@@ -7,9 +7,9 @@ from typing import Final
 from fastapi import APIRouter, Response
 from fastapi.responses import PlainTextResponse
 
-from notify.broker import reach
 from notify.errors import BrokerUnavailable
-from notify.telemetry.vitals import VITALS
+from notify.runtime.telemetry.vitals import VITALS
+from notify.stores.broker import reach
 from notify.web.services import ServicesDep
 
 # Anybody may ask, so one look at RabbitMQ serves all requests of so many seconds.

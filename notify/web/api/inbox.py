@@ -15,8 +15,8 @@ from fastapi import APIRouter, Depends, Header, Query, Request, Response
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.links import LINKS_PATH
-from notify.core.inbox import INBOX_CHANNEL, InboxPage
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
+from notify.core.workflows.inbox import INBOX_CHANNEL, InboxPage
 from notify.intake.permissions import id_from_text
 from notify.operations.people.inbox import PersonInbox
 from notify.web.api.access import BODY_PROBLEMS, GuardedRoute, KeyedRoute, PeopleKey, Responder

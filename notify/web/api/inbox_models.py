@@ -6,7 +6,7 @@ from typing import Annotated, Any, Self
 from fastapi import Query
 from pydantic import BeforeValidator, ConfigDict, Field, StrictBool, model_validator
 
-from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE
+from notify.core.workflows.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE
 from notify.web.api.inputs import TenantId, as_list, integer_as_text
 from notify.web.api.models import _Answer, _at_most, _Request
 

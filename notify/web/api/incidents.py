@@ -17,7 +17,7 @@ from notify.core.labels import InternalLabels
 from notify.errors import LedgerUnavailable, NotFound
 from notify.intake.accepting import Submission
 from notify.operations.cancelling.by_id import cancel_one
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
 from notify.web.services import Services
 
 log = logging.getLogger(__name__)

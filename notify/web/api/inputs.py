@@ -14,9 +14,9 @@ from pydantic import (
     WrapValidator,
 )
 
-from notify.core.broadcasts import read_topic
 from notify.core.channels import PERSON_ID, recipient_kind
-from notify.core.tenant import read_tenant_id
+from notify.core.directory.tenant import read_tenant_id
+from notify.core.workflows.broadcasts import read_topic
 from notify.errors import InvalidNotification
 
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")

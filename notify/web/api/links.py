@@ -8,7 +8,7 @@ from fastapi import APIRouter, Query, Response
 from pydantic import BaseModel, ConfigDict
 
 from notify.config.links import TEST_PERSON
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.web.api.access import KeyedRoute, PeopleKey
 from notify.web.api.inbox_models import WithGeneral
 from notify.web.api.inputs import TenantId

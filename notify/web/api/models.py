@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Self
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
-from notify.core.attachments import MAX_ATTACHMENTS
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PREFERENCE_CHANNELS
-from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
+from notify.core.directory.suppression_causes import SuppressionScope
+from notify.core.fields.attachments import MAX_ATTACHMENTS
+from notify.core.fields.email_fields import MAX_COPIES, MAX_HEADERS
+from notify.core.fields.provider_templates import MAX_PROVIDER_VARIABLES
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.receipts import ReceiptState
+from notify.core.lifecycle.record import Result, State
 from notify.core.notification import MAX_LABELS
-from notify.core.provider_templates import MAX_PROVIDER_VARIABLES
-from notify.core.receipts import ReceiptState
-from notify.core.record import Result, State
-from notify.core.suppression_causes import SuppressionScope
 from notify.web.api.inputs import (
     IsoTime,
     RecipientText,

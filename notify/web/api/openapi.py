@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from fastapi import FastAPI
 
-from notify.core.attachments import MAX_ATTACHMENTS
-from notify.core.email_fields import MAX_COPIES, MAX_HEADERS, MAX_NAME
+from notify.core.fields.attachments import MAX_ATTACHMENTS
+from notify.core.fields.email_fields import MAX_COPIES, MAX_HEADERS, MAX_NAME
+from notify.core.fields.provider_templates import MAX_PROVIDER_VARIABLES, TEMPLATE_NAME
+from notify.core.fields.push import COLLAPSE_KEY, MAX_LINK
 from notify.core.notification import CALLBACK_NAME, MAX_LABELS
-from notify.core.provider_templates import MAX_PROVIDER_VARIABLES, TEMPLATE_NAME
-from notify.core.push import COLLAPSE_KEY, MAX_LINK
 
 _ONE_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"
 _RECIPIENT: Final = {"minLength": 1, "maxLength": 2048}

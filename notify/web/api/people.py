@@ -5,8 +5,8 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Query, Response
 
 from notify.config.api_keys import ApiKey
-from notify.core.clock import site_now
-from notify.core.person import Person
+from notify.core.directory.person import Person
+from notify.core.time.clock import site_now
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
 from notify.lookup.person_facts import person_facts

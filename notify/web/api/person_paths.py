@@ -12,7 +12,7 @@ from fastapi import Path, Request
 from pydantic import AfterValidator
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from notify.core.recipient_syntax import person_id_problem
+from notify.core.fields.recipient_syntax import person_id_problem
 from notify.web.api.access import KeyedRoute
 from notify.web.api.problems import ProblemError
 from notify.web.uvicorn_internals import REQUEST_TARGET

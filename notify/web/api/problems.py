@@ -18,7 +18,7 @@ from pydantic import ValidationError
 from starlette.exceptions import HTTPException
 
 from notify import errors
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
 from notify.web.api.fastapi_internals import body_model, methods_at
 from notify.web.api.field_errors import describe_invalid, field_error
 from notify.web.api.models import FieldError, Problem

@@ -8,7 +8,7 @@ from fastapi import Depends, Request, Response
 
 from notify.config.api_keys import ApiKey
 from notify.intake.accepting import rate_exceeded, take_tokens
-from notify.ledger.admissions import Allowance
+from notify.stores.ledger.admissions import Allowance
 from notify.web.services import ServicesDep
 
 

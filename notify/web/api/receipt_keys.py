@@ -8,7 +8,7 @@ from fastapi.concurrency import run_in_threadpool
 from notify.config import AnyProvider
 from notify.config.secrets import credentials_of
 from notify.errors import BrokerUnavailable, ForgedReceipt, Unavailable
-from notify.telemetry.rotation import Rotating
+from notify.runtime.telemetry.rotation import Rotating
 
 _T = TypeVar("_T")
 

@@ -21,15 +21,12 @@ from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import JSONResponse, PlainTextResponse
 from fastapi.routing import APIRoute
 
-from notify.broker import Outgoing
-from notify.broker.publisher import publish_outcome
-from notify.broker.topology import RECEIPTS, REPLIES
 from notify.config import AnyProvider, ProfileProvider, Settings
 from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.providers import reports_clicks
 from notify.config.receipts import ReceiptScope
-from notify.core.receipts import DeliveryReceipt, encode_receipt
-from notify.core.replies import Reply, ReplyText, encode_reply
+from notify.core.directory.replies import Reply, ReplyText, encode_reply
+from notify.core.lifecycle.receipts import DeliveryReceipt, encode_receipt
 from notify.errors import (
     ConfigError,
     ForgedReceipt,
@@ -50,8 +47,11 @@ from notify.providers.receipts.reading import (
 )
 from notify.providers.receipts.replies import ReplyResult, UnreadableReply, read_reply
 from notify.providers.receipts.signatures import VendorRequest
+from notify.runtime.telemetry.logs import recurring
+from notify.stores.broker import Outgoing
+from notify.stores.broker.publisher import publish_outcome
+from notify.stores.broker.topology import RECEIPTS, REPLIES
 from notify.stores.reply_owners import bound_provider, find_owner
-from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
 from notify.web.api.json_outline import outline_of
 from notify.web.api.problems import ProblemError

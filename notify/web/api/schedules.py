@@ -12,14 +12,14 @@ from fastapi import APIRouter, Path, Query
 
 from notify.config.api_keys import ApiKey
 from notify.config.cron import first_instant
-from notify.core.broadcasts import read_topic
-from notify.core.clock import site_now
-from notify.core.runs import PERSON
+from notify.core.time.clock import site_now
+from notify.core.workflows.broadcasts import read_topic
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidNotification, InvalidSchedule, NotFound
+from notify.formats.recipients import mask
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.intake.keyed_requests import refusals
-from notify.recipients import mask
 from notify.schedules import applications
 from notify.schedules.failed.failures import without_directories
 from notify.schedules.names import own_name, stored_name

@@ -5,8 +5,8 @@ from typing import Annotated, Any, Self
 
 from pydantic import BeforeValidator, ConfigDict, Field, SkipValidation
 
-from notify.core.record import Result, State
-from notify.core.sequences import MAX_SEQUENCE_LABELS, MAX_STEPS, SequenceState
+from notify.core.lifecycle.record import Result, State
+from notify.core.workflows.sequences import MAX_SEQUENCE_LABELS, MAX_STEPS, SequenceState
 from notify.lookup.sequence_status import SequenceStatus
 from notify.web.api.inputs import TenantId, empty_as_map, integer_as_text
 from notify.web.api.models import (

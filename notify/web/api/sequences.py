@@ -6,7 +6,7 @@ from typing import Final
 from fastapi import APIRouter
 
 from notify.config.api_keys import ApiKey
-from notify.core.sequences import AcknowledgedBy, SequencePlan
+from notify.core.workflows.sequences import AcknowledgedBy, SequencePlan
 from notify.errors import LedgerUnavailable, NotFound, SequenceCancelled
 from notify.intake.permissions import id_from_text
 from notify.lookup.sequence_status import (

@@ -3,8 +3,8 @@
 from dataclasses import asdict
 from typing import Any
 
-from notify.core.record import State
-from notify.core.second_tries import SECOND
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.second_tries import SECOND
 from notify.lookup.status_report import outcome_facts
 from notify.lookup.story import Story
 from notify.providers.explanations import explain

@@ -8,18 +8,18 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Path, Query, Response
 
-from notify.archive.actions import note_action
 from notify.config.api_keys import ApiKey
 from notify.core.channels import CHANNELS
+from notify.core.directory.suppression_causes import EARLIER, lifted_by_default
 from notify.core.placeholders import url_reserved_for
-from notify.core.suppression_causes import EARLIER, lifted_by_default
-from notify.core.times import micros
-from notify.directory.stop_replies import EARLIER_STOPS_OF
-from notify.directory.suppressions import Suppression, check_scope
+from notify.core.time.times import micros
 from notify.errors import InvalidNotification, LedgerUnavailable
+from notify.formats.recipients import mask
 from notify.intake.permissions import checked_recipient, require_listed
 from notify.operations.suppressions.removal import describe_causes, lift_causes
-from notify.recipients import mask
+from notify.stores.archive.actions import note_action
+from notify.stores.directory.stop_replies import EARLIER_STOPS_OF
+from notify.stores.directory.suppressions import Suppression, check_scope
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey, key_with
 from notify.web.api.inputs import TenantId
 from notify.web.api.models import (

@@ -8,8 +8,8 @@ from fastapi import APIRouter
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
-from notify.core.exact_json import compact_json
-from notify.core.segments import prepare_text
+from notify.core.fields.segments import prepare_text
+from notify.core.text.exact_json import compact_json
 from notify.errors import ConfigError, InvalidNotification, NotFound
 from notify.intake.permissions import require_listed
 from notify.operations.tenants.texts import TenantTexts

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Path, Query
 from pydantic import Field
 
 from notify.config.api_keys import ApiKey
-from notify.core.broadcasts import MAX_LISTED
+from notify.core.workflows.broadcasts import MAX_LISTED
 from notify.errors import InvalidNotification
 from notify.operations.people.topics import MAX_PAGE, Topics
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, TopicsKey

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from fastapi import Request
 
-from notify.core.traces import TRACEPARENT, read_traceparent
-from notify.telemetry.tracing import span_source
+from notify.core.fields.traces import TRACEPARENT, read_traceparent
+from notify.runtime.telemetry.tracing import span_source
 from notify.web.api.headers import header
 
 

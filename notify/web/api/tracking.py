@@ -5,15 +5,14 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Path, Query, Request
 from starlette.convertors import PathConvertor, register_url_convertor
 
-from notify.archive.records import RecordFilter
 from notify.config.api_keys import ApiKey
 from notify.core.labels import TENANT_LABEL, is_own_label
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.second_tries import awaits_second_try
 from notify.core.notification import MAX_LABELS
-from notify.core.record import State
-from notify.core.second_tries import awaits_second_try
 from notify.errors import InvalidInput, LedgerUnavailable, NotFound
+from notify.formats.recipients.pasted import pasted_label
 from notify.intake.permissions import checked_recipient, id_from_text
-from notify.ledger.cancellations import LABEL
 from notify.lookup import listing
 from notify.lookup.identities import identities_of
 from notify.lookup.readings import check_label_names
@@ -24,7 +23,8 @@ from notify.lookup.unclaimed import has_unseen, held_for
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.operations.cancelling.family import cancel_family
 from notify.operations.cancelling.withdraw import Withdrawal, withdraw_items
-from notify.recipients.pasted import pasted_label
+from notify.stores.archive.records import RecordFilter
+from notify.stores.ledger.cancellations import LABEL
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
     ListQuery,

@@ -6,8 +6,8 @@ from typing import Annotated
 from fastapi import APIRouter, Request, Response
 from pydantic import BeforeValidator
 
-from notify.archive.actions import list_actions
-from notify.core.times import micros
+from notify.core.time.times import micros
+from notify.stores.archive.actions import list_actions
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, Microseconds, redirect_to_filters, render
 from notify.web.console.times import ZONE

@@ -7,16 +7,16 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Query, Request, Response
 from pydantic import BaseModel, Field, model_validator
 
-from notify.archive import RecordFilter
 from notify.core.channels import CHANNELS, channel_title
 from notify.core.labels import TENANT_LABEL
+from notify.core.lifecycle.record import Result, State
 from notify.core.notification import MAX_LABELS
-from notify.core.record import Result, State
 from notify.errors import InvalidInput, StoreUnavailable
+from notify.formats.recipients.pasted import pasted_label, unwrapped
 from notify.lookup.folding import list_folded
 from notify.lookup.listing import UNLISTED_STATES, list_notifications
 from notify.lookup.readings import check_label_names
-from notify.recipients.pasted import pasted_label, unwrapped
+from notify.stores.archive import RecordFilter
 from notify.web.console.access import Viewer
 from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, redirect_to_filters, render, used_filters

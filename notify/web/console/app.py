@@ -13,7 +13,6 @@ from fastapi.routing import APIRoute
 from fastapi.staticfiles import StaticFiles
 from starlette.exceptions import HTTPException
 
-from notify.archive.database import time_limit
 from notify.config.web import LOGIN_IS_MISSING
 from notify.config.zone_rules import load_zone
 from notify.errors import (
@@ -26,7 +25,8 @@ from notify.errors import (
     Unavailable,
     UsageError,
 )
-from notify.telemetry.logs import event, safe_traceback
+from notify.runtime.telemetry.logs import event, safe_traceback
+from notify.stores.archive.database import time_limit
 from notify.web.console import (
     actions,
     activity,

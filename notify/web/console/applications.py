@@ -7,17 +7,17 @@ from typing import Final
 
 from fastapi import APIRouter, Request, Response
 
-from notify.archive import RecordFilter
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.web import LOOPBACK
 from notify.core.kinds import CALLBACK_PREFIX
-from notify.core.record import NotificationRecord, State
+from notify.core.lifecycle.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.ledger.cancellations import APPLICATION
 from notify.operations.cancelling.by_selector import application_request, cancel
 from notify.operations.cancelling.counting import SCHEDULED, CancelReport
 from notify.operations.cancelling.targets import check_target
+from notify.stores.archive import RecordFilter
+from notify.stores.ledger.cancellations import APPLICATION
 from notify.web.console.access import Operator, User, Viewer
 from notify.web.console.activity import FAILURES
 from notify.web.console.pages import record_action, redirect, render

@@ -17,8 +17,8 @@ from notify.batches.engine import Options
 from notify.batches.store import BatchStore
 from notify.errors import NotifyError, StoreUnavailable
 from notify.operations.batches import resume_batch
+from notify.runtime.telemetry.logs import event, safe_traceback
 from notify.stores import Stores
-from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
 

@@ -12,9 +12,9 @@ from notify.batches.batch import PUBLISHED, Batch
 from notify.batches.outcomes import count_outcomes
 from notify.batches.replay_rules import STORED_EXPLANATIONS, LeftOutReason
 from notify.errors import LedgerUnavailable, UsageError
-from notify.ledger.cancellations import BATCH
 from notify.operations.batches import check_resumable, pause_batch
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
+from notify.stores.ledger.cancellations import BATCH
 from notify.web.console.access import Operator, Viewer
 from notify.web.console.background import run_batches
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url

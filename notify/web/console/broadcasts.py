@@ -7,16 +7,14 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Query, Request, Response
 
-from notify.archive import DeadLetterFilter, RecordFilter
-from notify.archive.records.broadcast_results import count_causes, runs_with_result
-from notify.core.broadcasts import FanOutProgress
+from notify.core.directory.person import person_key
 from notify.core.family import message_ids
-from notify.core.history import Cause
 from notify.core.kinds import Kind
-from notify.core.person import person_key
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.lifecycle.status import PENDING_STATES
 from notify.core.placeholders import AUDIENCE_RECIPIENT
-from notify.core.record import NotificationRecord, Result, State
-from notify.core.status import PENDING_STATES
+from notify.core.workflows.broadcasts import FanOutProgress
+from notify.core.workflows.history import Cause
 from notify.lookup.advice import undelivered_remedy
 from notify.lookup.broadcast_counts import count_not_started, current_results
 from notify.lookup.cancelled_rows import with_cancellations
@@ -25,6 +23,8 @@ from notify.lookup.run_outcome import was_stopped
 from notify.lookup.status import look_up
 from notify.lookup.story import Story
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter, RecordFilter
+from notify.stores.archive.records.broadcast_results import count_causes, runs_with_result
 from notify.stores.cancellations import not_cancelled
 from notify.web.console.access import Viewer
 from notify.web.console.names import KnownNames, read_names

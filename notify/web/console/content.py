@@ -5,17 +5,17 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Form, Request, Response
 from pydantic import Field
 
-from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.kept_content import KeptContent
+from notify.core.lifecycle.record import State
 from notify.core.notification import ID_PATTERN, Notification
-from notify.core.record import State
 from notify.errors import InvalidNotification, NotFound, UsageError
+from notify.formats.recipients import mask
 from notify.lookup.content import SentContent, sent_content, shown_content, without_links
 from notify.lookup.resends import MAX_RESENDS
 from notify.lookup.status import look_up
 from notify.operations.sending_again import ResendPlan, plan_resend, send_again
-from notify.recipients import mask
 from notify.schedules.schedule import Schedule
 from notify.web.console.access import Support
 from notify.web.console.corrections import Addressed, CorrectionForm, field_error

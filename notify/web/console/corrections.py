@@ -6,17 +6,17 @@ from typing import Final
 from fastapi import HTTPException, Request
 from pydantic import BaseModel
 
-from notify.archive.actions import was_done_since
 from notify.batches.replay_rules import describe_change
 from notify.core.channels import ADDRESS_CHANNELS, CHANNEL_SPECS, DEVICE
 from notify.core.deadletter import DeadLetter
+from notify.core.directory.person import Person, person_key
 from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.labels import InternalLabels
-from notify.core.person import Person, person_key
-from notify.directory.people import PersonUpdate
 from notify.errors import InvalidNotification
+from notify.formats.recipients import hash_recipient, mask, read_recipient
 from notify.intake.person_changes import read_fields
-from notify.recipients import hash_recipient, mask, read_recipient
+from notify.stores.archive.actions import was_done_since
+from notify.stores.directory.people import PersonUpdate
 from notify.web.console.pages import record_action
 from notify.web.console.wording import person_name
 from notify.web.services import Services

@@ -10,13 +10,11 @@ from typing import Annotated, Any, Final, Literal
 from fastapi import APIRouter, Form, HTTPException, Query, Request, Response
 from pydantic import BaseModel, Field, model_validator
 
-from notify.archive import ArchivedLetter, DeadLetterFilter
-from notify.archive.browsing import browse
-from notify.archive.letters import LETTER_STATES
 from notify.core.channels import CHANNELS
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout, UsageError
+from notify.formats.recipients.pasted import pasted_label, unwrapped
 from notify.lookup.dead_letters import (
     CSV_COLUMNS,
     csv_row,
@@ -26,7 +24,9 @@ from notify.lookup.dead_letters import (
 from notify.lookup.letter_recipients import letter_recipient
 from notify.lookup.secrecy import is_secret_letter, secret_letters
 from notify.lookup.timeline import letter_timeline
-from notify.recipients.pasted import pasted_label, unwrapped
+from notify.stores.archive import ArchivedLetter, DeadLetterFilter
+from notify.stores.archive.letters.browsing import browse
+from notify.stores.archive.letters.rows import LETTER_STATES
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import (
     PAGE_SIZE,

@@ -11,8 +11,8 @@ from datetime import datetime
 from math import sqrt
 from typing import Final, Literal, NamedTuple
 
-from notify.archive.records.sums import DeliveryCount, Periods
 from notify.stores import Stores
+from notify.stores.archive.records.sums import DeliveryCount, Periods
 
 Measure = Literal["delivered", "undelivered", "complaints", "unreported", "rejected"]
 

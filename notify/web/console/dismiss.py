@@ -5,8 +5,8 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Form, Query, Request, Response
 from pydantic import Field
 
-from notify.archive.browsing import last_number
-from notify.archive.dismissing import count_dismissible, count_in_replays, dismiss
+from notify.stores.archive.letters.browsing import last_number
+from notify.stores.archive.letters.dismissing import count_dismissible, count_in_replays, dismiss
 from notify.web.console.access import Operator
 from notify.web.console.dead import LetterSelection
 from notify.web.console.pages import record_action, redirect, render, url

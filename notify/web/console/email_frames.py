@@ -7,10 +7,10 @@ from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import unquote
 
-from notify.core import mime
-from notify.core.attachments import read_attachments
+from notify.core.fields import mime
+from notify.core.fields.attachments import read_attachments
 from notify.errors import InvalidNotification
-from notify.mail.parts import bytes_of
+from notify.formats.mail.parts import bytes_of
 
 FRAME_POLICY: Final = (
     "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:;"

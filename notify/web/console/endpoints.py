@@ -8,8 +8,8 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Form, Request, Response
 
-from notify.core.clock import site_now
-from notify.core.times import utc
+from notify.core.time.clock import site_now
+from notify.core.time.times import utc
 from notify.errors import InvalidInput
 from notify.operations.tenants.endpoint_resending import MAX_RESENT, Resent, resend, send_test
 from notify.operations.tenants.endpoints import Endpoint, Endpoints

@@ -14,15 +14,15 @@ from urllib.parse import quote, unquote
 
 from fastapi import APIRouter, Form, Request, Response
 
-from notify.archive import RecordFilter, RecordPage
-from notify.core.person import Person
-from notify.core.runs import PERSON
+from notify.core.directory.person import Person
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidInput, LedgerUnavailable, NotFound
 from notify.lookup import find as finding
 from notify.lookup.find import Found, how_long_kept, person_meant
 from notify.lookup.folding import list_folded
 from notify.lookup.naming import person_of
 from notify.lookup.readings import readings
+from notify.stores.archive import RecordFilter, RecordPage
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
 from notify.web.console.login import session_mark

@@ -12,7 +12,7 @@ from fastapi import APIRouter, Depends, Form, HTTPException, Request, Response
 from notify.config.users import ConsoleUser, hash_password, read_users
 from notify.config.web import Role
 from notify.errors import ConfigError
-from notify.telemetry.logs import event, recurring
+from notify.runtime.telemetry.logs import event, recurring
 from notify.web.console.pages import own_path, redirect, render, set_cookie
 from notify.web.services import Services, ServicesDep
 

@@ -7,17 +7,17 @@ from typing import Any
 from fastapi import Request
 
 from notify.core.channels import CHANNELS
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
 from notify.core.family import message_channel
 from notify.core.labels import InternalLabels
-from notify.core.person import Person
-from notify.core.record import NotificationRecord
-from notify.core.tenant import Tenant
+from notify.core.lifecycle.record import NotificationRecord
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
+from notify.formats.recipients import mask
 from notify.lookup.naming import person_of
 from notify.lookup.resends import sent_again
 from notify.lookup.story import Story
 from notify.lookup.waits import waits_of
-from notify.recipients import mask
 from notify.stores import Stores
 from notify.web.console.wording import person_name
 

@@ -7,8 +7,6 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Form, HTTPException, Request, Response
 
-from notify.archive import ArchivedLetter
-from notify.archive.actions import REPLAY_ACTION
 from notify.batches.batch import RUNNING
 from notify.batches.engine import Options
 from notify.batches.replay_rules import (
@@ -18,14 +16,14 @@ from notify.batches.replay_rules import (
     describe_change,
 )
 from notify.core.deadletter import DeadLetter
-from notify.core.kept_content import KeptContent
+from notify.core.directory.person import person_key
 from notify.core.kinds import WORKFLOW_KINDS, Kind
 from notify.core.labels import InternalLabels
+from notify.core.lifecycle.kept_content import KeptContent
+from notify.core.lifecycle.record import State
 from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason
-from notify.core.person import person_key
-from notify.core.record import State
-from notify.core.runs import HistoryKind
+from notify.core.workflows.runs import HistoryKind
 from notify.delivery.forecast import run_forecast
 from notify.errors import (
     BrokerUnavailable,
@@ -54,6 +52,8 @@ from notify.lookup.timeline import Event, timeline
 from notify.lookup.tree import family_tree
 from notify.operations.cancelling.family import cancel_family
 from notify.operations.sending_again import has_own_address, plan_resend
+from notify.stores.archive import ArchivedLetter
+from notify.stores.archive.actions import REPLAY_ACTION
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.broadcasts import reach_values
 from notify.web.console.content import revealed

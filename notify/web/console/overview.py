@@ -10,17 +10,17 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, FastAPI, Query, Request, Response
 
-from notify.archive import DeadLetterFilter
-from notify.archive.records.sums import Periods
-from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
-from notify.core.endpoints import MISSED_WINDOW
-from notify.core.record import State
-from notify.core.runs import PERSON
-from notify.doctor import check_servers, look_twice
-from notify.doctor.checks import Check, Finding, Severity, causes_first
-from notify.doctor.providers import examine_providers
+from notify.core.directory.endpoints import MISSED_WINDOW
+from notify.core.lifecycle.callbacks import CALLBACK_PROVIDER_PREFIX
+from notify.core.lifecycle.record import State
+from notify.core.workflows.runs import PERSON
 from notify.lookup.disabled_endpoints import DISABLED, disabled_endpoints
 from notify.lookup.queues import read_queues
+from notify.maintenance.doctor import check_servers, look_twice
+from notify.maintenance.doctor.checks import Check, Finding, Severity, causes_first
+from notify.maintenance.doctor.providers import examine_providers
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.archive.records.sums import Periods
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ANY_FAILURE, FAILURES
 from notify.web.console.background import CachedReader

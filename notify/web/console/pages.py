@@ -15,11 +15,9 @@ from fastapi.responses import HTMLResponse, RedirectResponse, StreamingResponse
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import Field
 
-from notify.archive.actions import note_action
 from notify.core.channels import channel_title, has_phone_numbers
-from notify.core.exact_json import json_writer
 from notify.core.family import message_ids
-from notify.core.history import failure_cause
+from notify.core.fields.recipient_syntax import trim
 from notify.core.kinds import kind_from_labels
 from notify.core.labels import (
     BROADCAST_LABEL,
@@ -27,16 +25,18 @@ from notify.core.labels import (
     has_internal_prefix,
     is_personal_label,
 )
-from notify.core.recipient_syntax import trim
-from notify.core.runs import ROUTER
-from notify.core.times import instant, micros
+from notify.core.text.exact_json import json_writer
+from notify.core.time.times import instant, micros
+from notify.core.workflows.history import failure_cause
+from notify.core.workflows.runs import ROUTER
 from notify.delivery.forecast import NOT_STORED
 from notify.lookup.causes import cause_text, explain_for
 from notify.lookup.folding import omissions
 from notify.lookup.naming import addressee, masked_in_prose, person_of, shown_labels
+from notify.runtime.telemetry.audit import log_action
+from notify.runtime.telemetry.logs import legible
+from notify.stores.archive.actions import note_action
 from notify.stores.sessions import FormResult
-from notify.telemetry.audit import log_action
-from notify.telemetry.logs import legible
 from notify.web.console import times, wording
 from notify.web.console.names import KnownNames, run_channels
 from notify.web.console.person_paths import person_link

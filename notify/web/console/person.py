@@ -12,14 +12,12 @@ from typing import Annotated, Any, Final, Literal
 from fastapi import APIRouter, Form, Path, Query, Request, Response
 from pydantic import BaseModel
 
-from notify.archive import RecordFilter, RecordPage
 from notify.core.channels import PREFERENCE_CHANNELS, channel_title
+from notify.core.directory.person import ALL_CHANNELS, Person, Preference
+from notify.core.directory.tenant import read_tenant_id
 from notify.core.labels import InternalLabels
-from notify.core.person import ALL_CHANNELS, Person, Preference
-from notify.core.record import Result
-from notify.core.runs import PERSON
-from notify.core.tenant import read_tenant_id
-from notify.directory.people import Choices
+from notify.core.lifecycle.record import Result
+from notify.core.workflows.runs import PERSON
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
 from notify.lookup.advice import advise, needs_attention
@@ -35,6 +33,8 @@ from notify.lookup.standstills import Standstills
 from notify.lookup.status import look_up_many
 from notify.lookup.story import Story
 from notify.lookup.unclaimed import channels_of, has_unseen, held_for
+from notify.stores.archive import RecordFilter, RecordPage
+from notify.stores.directory.people import Choices
 from notify.web.console.access import Support, Viewer
 from notify.web.console.corrections import field_error, read_typed, recipient_noun, store_address
 from notify.web.console.names import row_values

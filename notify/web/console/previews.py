@@ -7,10 +7,10 @@ from fastapi.responses import HTMLResponse
 from pydantic import BaseModel, Field
 
 from notify.core.notification import new_id
-from notify.core.runs import PERSON
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification, NotFound
+from notify.formats.recipients import mask
 from notify.intake import SendRequest, build
-from notify.recipients import mask
 from notify.templates import RenderedContent, Template
 from notify.templates.samples import SAMPLE_URL
 from notify.web.console.access import Operator, Viewer

@@ -8,14 +8,14 @@ from typing import Annotated, Any, Final, Literal
 from fastapi import APIRouter, Form, Query, Request, Response
 
 from notify.config.types import parse_duration
-from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
-from notify.core.clock import site_now
-from notify.core.endpoints import ENDPOINTS_PROVIDER
-from notify.core.inbox import INBOX_CHANNEL
-from notify.core.runs import PERSON
+from notify.core.directory.endpoints import ENDPOINTS_PROVIDER
+from notify.core.lifecycle.callbacks import CALLBACK_PROVIDER_PREFIX
+from notify.core.time.clock import site_now
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.core.workflows.runs import PERSON
 from notify.errors import StoreUnavailable, UsageError
-from notify.limits import Mode, ProviderAccount
 from notify.lookup.providers import find_provider, provider_health
+from notify.stores.limits import Mode, ProviderAccount
 from notify.web.console.access import Operator, Viewer
 from notify.web.console.delivery_rates import read_rates
 from notify.web.console.pages import record_action, redirect, render

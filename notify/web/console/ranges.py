@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Final, Literal
 
-from notify.archive import ActivityCount, RecordStore
-from notify.archive.records.sums import ApplicationCount, Periods
-from notify.core.record import State
+from notify.core.lifecycle.record import State
+from notify.stores.archive import ActivityCount, RecordStore
+from notify.stores.archive.records.sums import ApplicationCount, Periods
 from notify.web.console.activity import FAILURES
 from notify.web.console.times import ZONE
 

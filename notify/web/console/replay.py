@@ -10,10 +10,10 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Form, Query, Request, Response
 from pydantic import Field
 
-from notify.archive import DeadLetterFilter
-from notify.archive.browsing import freeze, last_number
 from notify.batches.replay import new_replay_name
 from notify.batches.replay_rules import ReplayEdits, ReplayRequest
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.archive.letters.browsing import freeze, last_number
 from notify.web.console.access import Operator, User
 from notify.web.console.dead import MAX_COUNTED, LetterSelection
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url

@@ -4,12 +4,11 @@ from typing import Annotated, Final, Literal
 
 from fastapi import APIRouter, Query, Request, Response
 
-from notify.core.clock import site_now
-from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
-from notify.core.runs import PERSON
+from notify.core.lifecycle.kept_content import KeptContent
+from notify.core.time.clock import site_now
+from notify.core.workflows.runs import PERSON
 from notify.errors import NotFound
-from notify.ledger.cancellations import ID, SCHEDULE
 from notify.lookup.secrecy import is_secret
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.schedules.notices import begun_notices, with_suppressions
@@ -17,6 +16,7 @@ from notify.schedules.planning import preview_from
 from notify.schedules.schedule import Schedule
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.waiting import waiting_occurrences
+from notify.stores.ledger.cancellations import ID, SCHEDULE
 from notify.web.console.access import Operator, Support, User, Viewer
 from notify.web.console.content import revealed
 from notify.web.console.names import read_names

@@ -4,7 +4,7 @@ from typing import Literal
 
 from fastapi import APIRouter, Request, Response
 
-from notify.core.sequences import AcknowledgedBy
+from notify.core.workflows.sequences import AcknowledgedBy
 from notify.lookup.sequence_status import find_plan
 from notify.lookup.sequence_timeline import timeline_of
 from notify.operations.sequences import ending

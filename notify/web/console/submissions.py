@@ -21,8 +21,8 @@ from typing import Final
 from fastapi import Request, Response
 from fastapi.concurrency import run_in_threadpool
 
-from notify.core.clock import site_now
-from notify.core.times import instant, micros
+from notify.core.time.clock import site_now
+from notify.core.time.times import instant, micros
 from notify.errors import LedgerUnavailable, UsageError
 from notify.stores.sessions import FormResult, Sessions
 

@@ -9,13 +9,13 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Form, Request, Response
 
-from notify.archive import RecordFilter
 from notify.core.channels import CHANNELS, RECIPIENT_CHECKS, ChannelName
-from notify.core.times import micros
-from notify.directory.suppressions import Suppression
+from notify.core.time.times import micros
 from notify.errors import InvalidNotification, NotFound, StoreUnavailable
+from notify.formats.recipients import channel_of, mask, read_recipient
 from notify.operations.suppressions.removal import describe_causes, lift_causes
-from notify.recipients import channel_of, mask, read_recipient
+from notify.stores.archive import RecordFilter
+from notify.stores.directory.suppressions import Suppression
 from notify.web.console.access import Support, Viewer
 from notify.web.console.pages import (
     PAGE_SIZE,

@@ -7,12 +7,11 @@ from typing import Final
 
 from fastapi import APIRouter, Request, Response
 
-from notify.archive.records.search import cursor_before
-from notify.core.endpoints import StoredEndpoint, is_probe
+from notify.core.directory.endpoints import StoredEndpoint, is_probe
 from notify.core.kinds import Kind
 from notify.core.labels import ENDPOINT_LABEL
+from notify.core.lifecycle.record import State
 from notify.core.outcomes import Reason
-from notify.core.record import State
 from notify.errors import ConfigError, LedgerUnavailable, StoreUnavailable
 from notify.lookup.deliveries import Delivery, DeliveryAttempt, list_deliveries
 from notify.lookup.disabled_endpoints import disabled_endpoints
@@ -20,6 +19,7 @@ from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.endpoints import Endpoints
 from notify.operations.tenants.tenants import Tenants
 from notify.stores import Stores
+from notify.stores.archive.records.search import cursor_before
 from notify.stores.cancellations import not_cancelled
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, render

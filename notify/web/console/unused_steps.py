@@ -6,11 +6,11 @@ workflow's current file, which may have changed since the run.
 
 from typing import Final, NamedTuple
 
-from notify.core.history import Cause, read_history
 from notify.core.kinds import Kind
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.status import PENDING_STATES
 from notify.core.outcomes import Reason
-from notify.core.record import State
-from notify.core.status import PENDING_STATES
+from notify.core.workflows.history import Cause, read_history
 from notify.errors import ConfigError, InvalidNotification
 from notify.lookup.story import Story
 from notify.templates import Templates

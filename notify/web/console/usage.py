@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Query, Request, Response
 
 from notify.core.channels import has_phone_numbers
-from notify.core.months import USAGE_MONTHS, Month
+from notify.core.time.months import USAGE_MONTHS, Month
 from notify.lookup.usage import (
     DIMENSIONS,
     Dimension,

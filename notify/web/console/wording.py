@@ -5,19 +5,19 @@ from collections.abc import Mapping, Sequence
 from itertools import count
 from typing import Final
 
-from notify.core.history import Cause
-from notify.core.inbox import INBOX_CHANNEL
+from notify.core.directory.person import Person
+from notify.core.directory.suppression_causes import CauseKind, SuppressionCause, SuppressionScope
 from notify.core.kinds import Kind
+from notify.core.lifecycle.record import State
 from notify.core.outcomes import Reason
-from notify.core.person import Person
-from notify.core.record import State
-from notify.core.results import NOT_CONFIRMED
-from notify.core.runs import PERSON
-from notify.core.suppression_causes import CauseKind, SuppressionCause, SuppressionScope
+from notify.core.workflows.history import Cause
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.core.workflows.results import NOT_CONFIRMED
+from notify.core.workflows.runs import PERSON
+from notify.formats.recipients import mask
 from notify.lookup.naming import addressee, kind_or_channel
 from notify.lookup.story import RunEvent
 from notify.providers.explanations import explain
-from notify.recipients import mask
 from notify.web.console.times import duration
 
 # Any other reason is shown with spaces for its underscores.

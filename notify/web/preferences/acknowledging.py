@@ -12,12 +12,12 @@ from typing import Final
 from fastapi import APIRouter, Depends, Request, Response
 
 from notify.config.links import LINKS_PATH, StepLink
-from notify.core.sequences import AcknowledgedBy, SequencePlan
+from notify.core.workflows.sequences import AcknowledgedBy, SequencePlan
 from notify.errors import LedgerUnavailable, SequenceCancelled, Unavailable
 from notify.operations.sequences.ending import acknowledge, is_cancelled
+from notify.runtime.telemetry.logs import recurring
 from notify.stores import Stores
 from notify.stores.erasure_check import require_all_erasures
-from notify.telemetry.logs import recurring
 from notify.web.preferences.rendering import render_page
 from notify.web.services import Services, ServicesDep
 

@@ -8,7 +8,7 @@ from typing import Final, Self
 from urllib.parse import urlsplit
 
 from notify.config.links import LinkSettings
-from notify.core.tenant import Tenant
+from notify.core.directory.tenant import Tenant
 
 _STYLE: Final = (files(__package__) / "page.css").read_text(encoding="utf-8")
 # Black text has the better contrast on a colour whose relative luminance is above this (WCAG 2).

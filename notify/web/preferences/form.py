@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 from notify.config.categories import Category, ChoiceSource, effective_choice
 from notify.core.channels import PREFERENCE_CHANNELS
-from notify.core.person import ALL_CHANNELS, Person
-from notify.core.tenant import Tenant
-from notify.core.times import micros
-from notify.directory.people import Choices
+from notify.core.directory.person import ALL_CHANNELS, Person
+from notify.core.directory.tenant import Tenant
+from notify.core.time.times import micros
 from notify.operations.people.preferences import can_be_reached
+from notify.stores.directory.people import Choices
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

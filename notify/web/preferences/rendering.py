@@ -7,8 +7,8 @@ from fastapi.responses import HTMLResponse
 from jinja2 import Environment, PackageLoader
 from markupsafe import Markup
 
-from notify.core.person import Person
-from notify.core.tenant import Tenant
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
 from notify.web.preferences.branding import Branding
 from notify.web.preferences.translation import translate
 from notify.web.services import Services

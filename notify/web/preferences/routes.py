@@ -18,11 +18,11 @@ from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import PlainTextResponse, RedirectResponse
 
 from notify.config.links import LINKS_PATH, TEST_PERSON, Link
-from notify.core.person import ALL_CHANNELS
-from notify.directory.people import Choices
+from notify.core.directory.person import ALL_CHANNELS
 from notify.errors import LedgerUnavailable
 from notify.operations.people.preferences import offered_channels
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
+from notify.stores.directory.people import Choices
 from notify.web.preferences.form import (
     changes,
     latest_choice,

@@ -7,8 +7,8 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from notify.telemetry.logs import recurring
-from notify.telemetry.loop_lag import watch_lag
+from notify.runtime.telemetry.logs import recurring
+from notify.runtime.telemetry.loop_lag import watch_lag
 from notify.web.api.grouping import GroupCommit
 from notify.web.services import Services
 from notify.web.smtp.session import SmtpSession

@@ -14,12 +14,12 @@ from typing import Any, Final
 from notify import errors
 from notify.config.api_keys import ApiKey, find_key
 from notify.core.labels import REQUIRED_LABEL
-from notify.core.record import State
+from notify.core.lifecycle.record import State
 from notify.intake.accepting import Submission
 from notify.intake.finished import FinishedEmail, MailLoop
 from notify.intake.finished_limits import MAX_EMAIL_BYTES, MAX_RECIPIENTS, too_large
 from notify.intake.permissions import checked_recipient
-from notify.telemetry.logs import recurring
+from notify.runtime.telemetry.logs import recurring
 from notify.web.api.grouping import GroupCommit
 from notify.web.finished import accept_relayed
 from notify.web.services import Services

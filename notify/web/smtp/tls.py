@@ -9,7 +9,7 @@ from typing import Final
 
 from notify.config.server_certificate import ServerCertificate, read_certificate
 from notify.errors import ConfigError
-from notify.telemetry.logs import event, recurring
+from notify.runtime.telemetry.logs import event, recurring
 from notify.web.services import Services
 
 log = logging.getLogger(__name__)

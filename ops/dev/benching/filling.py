@@ -13,11 +13,11 @@ from typing import Final
 from sqlalchemy import Connection
 
 from benching.saying import say
-from notify.archive import DeadLetterStore
-from notify.archive.records.rows import label_key
-from notify.archive.schema import METADATA
-from notify.core.times import micros
-from notify.recipients import hash_recipient
+from notify.core.time.times import micros
+from notify.formats.recipients import hash_recipient
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.records.rows import label_key
+from notify.stores.archive.schema import METADATA
 
 # The first got every hundredth notification; the other got twenty, like everybody else.
 ON_CALL: Final = "+491701000000"

@@ -12,7 +12,7 @@ from benching.checkouts import Checkout
 from benching.children import Child
 from benching.values import Broken
 from notify import Client, load_settings
-from notify.drills.site import to_toml
+from notify_drills.site import to_toml
 
 CHANNELS: Final = ("sms", "email", "webhook")
 READY: Final = '"event":"ready"'

@@ -17,9 +17,9 @@ from benching.work import RECIPIENT
 from notify import Notification, load_settings
 from notify.core.message import Envelope
 from notify.core.outcomes import Accepted
-from notify.ledger.claims import Claimed, ClaimTerms
-from notify.ledger.scripts import STREAM
 from notify.stores import Stores
+from notify.stores.ledger.claims import Claimed, ClaimTerms
+from notify.stores.ledger.scripts import STREAM
 
 _SECONDS: Final = 120.0
 

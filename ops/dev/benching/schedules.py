@@ -31,11 +31,11 @@ from benching.peers import redbeat
 from benching.saying import put as say
 from benching.scheduleplace import Place
 from benching.values import Broken, Unlike
-from notify.broker.topology import work_queue
+from notify.runtime.telemetry.systemd import Reporter
 from notify.schedules.beat.scheduler import Scheduler, beat_app
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Schedules
-from notify.telemetry.systemd import Reporter
+from notify.stores.broker.topology import work_queue
 
 LOOKS: Final = 50
 QUEUE: Final = work_queue("sms", "normal")

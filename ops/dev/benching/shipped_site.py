@@ -14,12 +14,12 @@ from benching.posting import post_all, request
 from benching.stage import Stage
 from benching.waiting import until
 from notify import Endpoints, Tenants, load_settings
+from notify.core.directory.person import person_key
 from notify.core.notification import PRIORITIES
-from notify.core.person import person_key
-from notify.directory.people import PersonUpdate
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
 from notify.stores import Stores, provision
+from notify.stores.directory.people import PersonUpdate
 
 BUSY, OTHER, LIMITED = "busy", "other", "limited"
 """Applications. The first two are also tenants of the application ``busy``."""

@@ -17,11 +17,11 @@ from benching.values import Unlike
 from benching.waiting import until
 from benching.work import ids
 from notify import load_settings
-from notify.archive import DeadLetterStore
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.receipts import ReceiptScope
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
+from notify.stores.archive import DeadLetterStore
 
 _APPLICATION: Final = "shop"
 _SECRET: Final = "c2VjcmV0IG9mIGEgYmVuY2htYXJrLCBub3Qgb2YgYW55Ym9keQ=="

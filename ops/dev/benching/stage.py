@@ -26,7 +26,7 @@ from notify.core.notification import PRIORITIES
 from notify.local.servers import PrivateServers, Servers
 from notify.local.servers.ports import choose, reserve
 from notify.local.servers.programs import USUAL_STATISTICS_MS
-from notify.redis_client.connection import online_replicas
+from notify.stores.redis.connection import online_replicas
 
 VHOST: Final = "bench"
 PEERS: Final = "peers"

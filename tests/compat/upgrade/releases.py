@@ -37,7 +37,7 @@ class Release:
     @property
     def schema(self) -> int:
         """Read as ops/rollback reads it."""
-        source = (self.checkout.root / "notify/archive/migrations/__init__.py").read_text()
+        source = (self.checkout.root / "notify/stores/archive/migrations/__init__.py").read_text()
         return int(re.findall(r"^NEWEST.* = (\d+)", source, re.M)[0])
 
     def start(self, deployment: Deployment, *arguments: str, **variables: str) -> Process:

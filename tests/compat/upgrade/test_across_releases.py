@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from notify.archive import DeadLetterStore
+from notify.stores.archive import DeadLetterStore
 from tests.compat.upgrade.releases import TODAY, Release, feed, logged_errors
 from tests.compat.upgrade.traffic import Traffic
 from tests.support.waiting import eventually

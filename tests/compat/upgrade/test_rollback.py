@@ -10,12 +10,12 @@ from urllib.parse import quote
 import pytest
 from redis import Redis
 
-from notify.broker import Publisher
-from notify.broker.topology import DEAD
 from notify.core import deadletter
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.ledger.scripts import RecordField
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import DEAD
+from notify.stores.ledger.scripts import RecordField
 from notify.testing.sandbox import Answer
 from tests.compat.upgrade.releases import TODAY, feed, logged_errors, release
 from tests.support.deployment import sms

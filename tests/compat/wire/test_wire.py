@@ -19,7 +19,7 @@ from notify.core import deadletter
 from notify.core.message import Envelope, Message, decode, encode
 from notify.core.notification import Notification
 from notify.errors import MessageError
-from notify.ledger import NextStep
+from notify.stores.ledger import NextStep
 from tests.support.notifications import CREATED
 
 V1 = Path(__file__).parent / "v1"

@@ -9,10 +9,10 @@ from notify.config import load_settings
 from notify.core.message import Envelope, decode
 from notify.delivery.results import PauseQueue
 from notify.intake import SendRequest, build
-from notify.limits.provider_health import conditions_of
 from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.tenants import Tenants
 from notify.stores import Stores
+from notify.stores.limits.provider_health import conditions_of
 from notify.worker.assembly import PipelineFactory
 from tests.support.deployment import new_archive
 

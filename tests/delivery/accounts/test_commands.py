@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.doctor import accounts as doctor
+from notify.maintenance.doctor import accounts as doctor
 from tests.delivery.accounts.site import CLINICS, PATIENT, SHARED, number_of, provider
 from tests.support.cli.running import shell_of
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.limits import ProviderAccount
+from notify.stores.limits import ProviderAccount
 from tests.delivery.accounts.site import (
     CLINICS,
     ONLY_NUMBER,

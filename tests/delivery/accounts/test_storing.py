@@ -5,13 +5,13 @@ from functools import partial
 import pytest
 from sqlalchemy import select
 
-from notify.archive.schema import CONSENT_CHANGES
 from notify.config.accounts import number_key
 from notify.config.provider_warnings import sandbox_warnings
 from notify.config.receipts import ReceiptScope
 from notify.errors import InvalidNotification, LedgerUnavailable, NotFound
 from notify.operations.restore import restore
 from notify.providers.receipts.replies import read_reply
+from notify.stores.archive.schema import CONSENT_CHANGES
 from notify.stores.reply_owners import find_owner
 from tests.delivery.accounts.site import (
     CLINICS,

@@ -14,17 +14,17 @@ import pytest
 from notify import People
 from notify.archiver import content as archiver_content
 from notify.archiver.content import ContentArchive
-from notify.core.person import person_key
-from notify.core.times import micros
+from notify.core.directory.person import person_key
+from notify.core.time.times import micros
 from notify.lookup.content import content_of_record
+from notify.maintenance.recovery.archive import reconcile_archive
+from notify.maintenance.recovery.backup.postgresql import POSTGRESQL_DUMP, _fitting, dump_postgresql
+from notify.maintenance.recovery.backup.sqlite import SQLITE_COPY, copy_sqlite
 from notify.operations.consent import erase_history
 from notify.operations.privacy.personal_data import PersonalData
 from notify.operations.privacy.subject import parse_person
-from notify.recovery.archive import reconcile_archive
-from notify.recovery.backup.postgresql import POSTGRESQL_DUMP, _fitting, dump_postgresql
-from notify.recovery.backup.sqlite import SQLITE_COPY, copy_sqlite
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import Stores
-from notify.telemetry.metrics import ArchiverMetrics
 from tests.support.archive.content_copies import copies_of, dropped, finished, sent, stored_form
 from tests.support.archive.databases import on_postgresql, on_sqlite
 from tests.support.configs import load

@@ -8,16 +8,16 @@ from contextlib import closing
 import pytest
 
 from notify.config.content import ContentSettings
-from notify.core.attachments import Attachment
-from notify.core.exact_json import compact_json, parse_json
-from notify.core.kept_content import decode_kept, encode_kept, unpack
+from notify.core.fields.attachments import Attachment
+from notify.core.lifecycle.kept_content import decode_kept, encode_kept, unpack
 from notify.core.message import Envelope
 from notify.core.notification import Notification
+from notify.core.text.exact_json import compact_json, parse_json
 from notify.delivery.content import ContentKeeper
 from notify.errors import MessageError, QueueFull
 from notify.lookup.content import shown_content
+from notify.runtime.telemetry.metrics import WorkerMetrics
 from notify.stores.provision import wanted
-from notify.telemetry.metrics import WorkerMetrics
 from tests.support.archive.content_copies import (
     EVERYTHING,
     CollectingPublisher,

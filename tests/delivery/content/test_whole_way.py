@@ -15,12 +15,12 @@ from notify_client.testing import FakeClient
 from playwright.sync_api import expect
 
 from notify import Attachment, Notification, Tenants
-from notify.archive.actions import list_actions
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
 from notify.lookup.content import content_of_record
 from notify.operations.api_keys import create_key
 from notify.stores import Stores
+from notify.stores.archive.actions import list_actions
 from notify.testing.sandbox import Answer
 from tests.support.archive.content_copies import finished
 from tests.support.deployment import PROVIDERS, sms

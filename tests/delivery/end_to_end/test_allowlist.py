@@ -8,10 +8,10 @@ import httpx
 import pytest
 
 from notify.config.allowlist import Allowlist, AllowlistSettings
+from notify.core.directory.person import person_key
 from notify.core.kinds import Kind
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.person import person_key
 from tests.support.workflows.kind_rows import ROWS, kinds_site
 from tests.support.workflows.people_site import sms_then_email
 

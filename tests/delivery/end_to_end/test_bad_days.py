@@ -10,10 +10,10 @@ from threading import Event
 import pytest
 import redis
 
-from notify.broker.topology import work_queue
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.local.servers import PrivateServers
+from notify.stores.broker.topology import work_queue
 from notify.testing.sandbox import Answer, gateway
 from tests.support.deployment import PROVIDERS, Deployment, sms
 from tests.support.rabbitmq.node import restart

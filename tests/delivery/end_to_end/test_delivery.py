@@ -7,13 +7,13 @@ from itertools import pairwise
 
 import pytest
 
-from notify.archive import DeadLetterFilter
-from notify.broker import Publisher
-from notify.broker.topology import RETURN_EXCHANGE, delay_queue, work_queue
 from notify.config import BrokerSettings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import RETURN_EXCHANGE, delay_queue, work_queue
 from notify.testing.sandbox import Answer
 from tests.support.deployment import Deployment, sms
 from tests.support.plugins.budgets import check_budget

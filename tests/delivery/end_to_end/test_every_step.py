@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.broker.topology import work_queue
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
+from notify.stores.broker.topology import work_queue
 from notify.testing.sandbox import Answer
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually
@@ -21,10 +21,10 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 # Does HARM once, in whatever process comes to STEP first, just AFTER or just before it.
 PATCH = """
 import os, pathlib, signal
-from notify.broker import Publisher
+from notify.stores.broker import Publisher
 from notify.config.channels import SendSettings
 from notify.providers.http_provider import HttpProvider
-from notify.ledger import Ledger
+from notify.stores.ledger import Ledger
 from notify.worker import process as worker
 from notify.worker.celery_internals import WorkerConsumer
 

@@ -9,10 +9,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from notify.broker.topology import work_queue
 from notify.core.outcomes import Reason
 from notify.local.servers import PrivateServers
 from notify.stores import provision
+from notify.stores.broker.topology import work_queue
 from notify.testing.sandbox import Answer
 from tests.support.deployment import Deployment, Process, sms
 from tests.support.plugins.budgets import check_budget

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.broker import QueueDepth, consumers
 from notify.config import BrokerSettings
 from notify.local.servers import PrivateServers
+from notify.stores.broker import QueueDepth, consumers
 from tests.support.deployment import Deployment, sms
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.waiting import eventually

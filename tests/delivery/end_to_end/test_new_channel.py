@@ -18,9 +18,9 @@ import requests
 from notify_client import Client, InvalidRequest
 from notify_client.testing import FakeClient
 
-from notify.archive import RecordStore
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.stores import Stores
+from notify.stores.archive import RecordStore
 from notify.web.console.person_paths import person_path
 from tests.support.deployment import ROOT, Deployment
 from tests.support.waiting import eventually

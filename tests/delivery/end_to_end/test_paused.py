@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from notify.broker.topology import work_queue
+from notify.stores.broker.topology import work_queue
 from tests.support.celery_cli import cut
 from tests.support.deployment import Deployment, Process, sms
 from tests.support.plugins.budgets import check_budget

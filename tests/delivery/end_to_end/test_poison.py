@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import DeadLetterFilter
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
+from notify.stores.archive import DeadLetterFilter
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually
 

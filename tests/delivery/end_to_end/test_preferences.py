@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
+from notify.core.directory.person import person_key
 from notify.core.labels import CATEGORY_LABEL, PERSON_LABEL, RUN_LABEL
 from notify.core.message import Envelope
-from notify.core.person import person_key
 from notify.stores import Stores
 from notify.testing.sandbox import Answer
 from tests.support.deployment import ROOT, sms

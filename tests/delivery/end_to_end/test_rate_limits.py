@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from notify.core.outcomes import Reason
-from notify.ledger import LedgerEntry
+from notify.stores.ledger import LedgerEntry
 from notify.testing.sandbox import EVERYONE, Answer, Sandbox
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually

@@ -9,8 +9,8 @@ import pytest
 import redis
 
 from notify import Notification
-from notify.archive import RecordStore
-from notify.exporter.heartbeat import heartbeat
+from notify.maintenance.exporter.heartbeat import heartbeat
+from notify.stores.archive import RecordStore
 from notify.testing.sandbox import Answer, Sandbox
 from tests.support.archive.records import sent
 from tests.support.deployment import Deployment

@@ -70,7 +70,7 @@ def test_four_workers_keep_one_limit_and_urgent_ones_do_not_wait(
         "%.2f a second; urgent ones waited %.3f s, at most %.3f", per_second, median, waits[-1]
     )
     # On a busy machine any arrives late, the first too, and those after it on time; none arrives
-    # before its slot. (tests/delivery/limits/test_shared_rate.py checks the slots' spacing.)
+    # before its slot. (tests/stores/limits/test_shared_rate.py checks the slots' spacing.)
     assert ahead(sorted(item.at for item in received)) <= RATE
     assert len(arrivals) <= 1.02 * RATE * SECONDS + RATE
     assert len(arrivals) >= 0.9 * RATE * SECONDS

@@ -7,7 +7,7 @@ import pytest
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.ledger import Claimed, ClaimTerms, HistoryEntry, NextStep
+from notify.stores.ledger import Claimed, ClaimTerms, HistoryEntry, NextStep
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually
 

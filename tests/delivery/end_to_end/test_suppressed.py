@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from notify.core.notification import Notification
-from notify.ledger import LedgerEntry
+from notify.stores.ledger import LedgerEntry
 from notify.testing.sandbox import Answer
 from tests.support.deployment import Deployment
 from tests.support.providers.vendor_api import running_vendor

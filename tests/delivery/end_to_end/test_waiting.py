@@ -8,9 +8,9 @@ import pytest
 import requests
 from redis import Redis
 
-from notify.broker.topology import work_queue
 from notify.core.message import Envelope
-from notify.ledger import throttled
+from notify.stores.broker.topology import work_queue
+from notify.stores.ledger import throttled
 from tests.support.deployment import PROVIDERS, sms
 from tests.support.waiting import eventually
 

@@ -4,7 +4,7 @@ from functools import partial
 import pytest
 
 from notify.delivery.health_reports import HealthReports
-from notify.limits import Limits
+from notify.stores.limits import Limits
 from tests.delivery.isolation.site import Site
 
 

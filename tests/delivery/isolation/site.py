@@ -11,9 +11,9 @@ from notify.config import load_settings
 from notify.core.message import Envelope, decode
 from notify.core.outcomes import Accepted, FaultScope, Reason, TemporaryFailure
 from notify.delivery.results import PauseQueue
-from notify.limits import ProviderAccount
 from notify.lookup.status import look_up
 from notify.stores import Stores
+from notify.stores.limits import ProviderAccount
 from notify.worker.assembly import PipelineFactory
 from notify.worker.process import adoptable
 from tests.support.deployment import new_archive, sms

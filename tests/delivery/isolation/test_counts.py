@@ -15,7 +15,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.delivery.health import Consuming
-from notify.limits import ProviderAccount
+from notify.stores.limits import ProviderAccount
 from tests.delivery.isolation.site import (
     CLOSED_PORT,
     NEWS,

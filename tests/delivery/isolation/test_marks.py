@@ -11,9 +11,9 @@ from notify.core.message import EXCHANGE, Envelope, decode, encode
 from notify.delivery.dispatch import QueuePipelines
 from notify.delivery.step_publisher import next_attempt
 from notify.errors import BrokerBlocked, LedgerUnavailable, QueueFull, ShardUnavailable
-from notify.ledger import NextStep
-from notify.ledger.claims import AcceptedEarlier, Busy, OnHold
-from notify.loop import Flag
+from notify.runtime.loop import Flag
+from notify.stores.ledger import NextStep
+from notify.stores.ledger.claims import AcceptedEarlier, Busy, OnHold
 from notify.worker.queue import WorkQueue
 from tests.delivery.isolation.site import Gateway, provider
 from tests.support.deployment import sms

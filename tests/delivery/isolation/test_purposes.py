@@ -2,12 +2,12 @@
 
 import pytest
 
-from notify.core.clock import site_now
+from notify.core.directory.suppression_causes import OPTED_OUT, new_cause
 from notify.core.message import Envelope
-from notify.core.suppression_causes import OPTED_OUT, new_cause
-from notify.directory.stop_replies import covers_own_message
-from notify.doctor import providers as doctor
+from notify.core.time.clock import site_now
+from notify.maintenance.doctor import providers as doctor
 from notify.providers.routing import candidates
+from notify.stores.directory.stop_replies import covers_own_message
 from tests.delivery.isolation.site import CLOSED_PORT, NEWS, provider
 from tests.support.deployment import sms
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from notify.delivery.order import in_order
-from notify.limits.availability import Availability, ProviderStatus, describe
+from notify.stores.limits.availability import Availability, ProviderStatus, describe
 
 USABLE = Availability.USABLE
 

@@ -25,11 +25,11 @@ from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
 from notify.delivery.results import Requeue
 from notify.delivery.verdict import EXPIRED
-from notify.directory.suppressions import RecipientStatus, Suppression
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claim, Claimed, Duplicate, NextStep, Unpublished
-from notify.redis_client.connection import Command
-from notify.telemetry.metrics import WorkerMetrics
+from notify.runtime.telemetry.metrics import WorkerMetrics
+from notify.stores.directory.suppressions import RecipientStatus, Suppression
+from notify.stores.ledger import Claim, Claimed, Duplicate, NextStep, Unpublished
+from notify.stores.redis.connection import Command
 from tests.support.deployment import sms
 
 NOW = datetime(2026, 12, 1, tzinfo=UTC)

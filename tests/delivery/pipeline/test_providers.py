@@ -21,10 +21,10 @@ from notify.delivery.health import Consuming, ProviderHealth
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import Suppressed
 from notify.errors import LedgerUnavailable
-from notify.limits import Denied, Granted, ProviderAccount, ProviderState, Sample
-from notify.limits.streak_lines import Results, Success
-from notify.recipients.routes import Route
-from notify.redis_client.connection import Command
+from notify.formats.recipients.routes import Route
+from notify.stores.limits import Denied, Granted, ProviderAccount, ProviderState, Sample
+from notify.stores.limits.streak_lines import Results, Success
+from notify.stores.redis.connection import Command
 from tests.support.deployment import sms
 
 LIMITED = LimitSettings.model_validate({"rate": "50/s"})

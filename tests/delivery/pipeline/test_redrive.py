@@ -8,7 +8,7 @@ import pytest
 
 from notify.archiver.letters import Redriver, envelope_for_redrive
 from notify.core.deadletter import DeadLetter, from_envelope, read
-from notify.core.endpoints import delivery_of
+from notify.core.directory.endpoints import delivery_of
 from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import DIGEST_LABEL, RUN_LABEL
 from notify.core.message import (
@@ -26,8 +26,8 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.placeholders import address_of, callback_host
 from notify.errors import QueueFull, StoreUnavailable, Unroutable
-from notify.exporter.heartbeat import heartbeat
 from notify.intake.broadcasts import addressed_to
+from notify.maintenance.exporter.heartbeat import heartbeat
 
 NOW = datetime(2026, 11, 30, tzinfo=UTC)
 ENVELOPE = Envelope(

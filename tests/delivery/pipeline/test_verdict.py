@@ -7,9 +7,9 @@ from itertools import combinations
 import pytest
 
 from notify.config.categories import Category
-from notify.core.conditions import Conditions, ends_with_step
-from notify.core.endpoints import StoredEndpoint
-from notify.core.guard_retention import Retentions
+from notify.core.directory.endpoints import StoredEndpoint
+from notify.core.directory.person import Person
+from notify.core.directory.tenant import Tenant
 from notify.core.kinds import Kind
 from notify.core.labels import (
     CATEGORY_LABEL,
@@ -19,13 +19,13 @@ from notify.core.labels import (
     UNTIL_LABEL,
     InternalLabels,
 )
+from notify.core.lifecycle.guard_retention import Retentions
 from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Reason
-from notify.core.person import Person
-from notify.core.tenant import Tenant
+from notify.core.workflows.conditions import Conditions, ends_with_step
 from notify.delivery.verdict import FLOODED, ClaimFacts, judge
-from notify.directory.endpoints import EndpointTarget
-from notify.directory.suppressions import RecipientStatus, Suppression
+from notify.stores.directory.endpoints import EndpointTarget
+from notify.stores.directory.suppressions import RecipientStatus, Suppression
 from tests.support.deployment import sms
 from tests.support.providers.values import mail
 

@@ -6,7 +6,7 @@ Each function plays one. The table judges the messages that ``watched`` sends.
 import itertools
 from datetime import timedelta
 
-from notify.limits import ProviderAccount
+from notify.stores.limits import ProviderAccount
 from tests.delivery.results.cases import ABROAD, FAR_AWAY, HOME
 from tests.delivery.results.vendors import CLOSED_PORT, NO_RESPONSE, Accept, Http, Slow
 

@@ -25,19 +25,19 @@ from notify.archiver.mover import move_batch
 from notify.archiver.streaks import ReceiptResults
 from notify.config import load_settings
 from notify.config.receipts import ReceiptScope
-from notify.core.clock import SITE_CLOCK
+from notify.core.lifecycle.second_tries import second_envelope
 from notify.core.message import Envelope, decode
 from notify.core.outcomes import Accepted
-from notify.core.second_tries import second_envelope
+from notify.core.time.clock import SITE_CLOCK
 from notify.delivery.health import Consuming
 from notify.delivery.results import PauseQueue
-from notify.ledger import stream
-from notify.ledger.second_tries import SecondTry
-from notify.limits import Limits
 from notify.lookup.status import look_up
 from notify.providers.email.smtp import MailProvider
 from notify.providers.receipts.reading import read_receipt
 from notify.stores import Stores
+from notify.stores.ledger import stream
+from notify.stores.ledger.second_tries import SecondTry
+from notify.stores.limits import Limits
 from notify.worker.assembly import PipelineFactory
 from notify.worker.process import register_gauges
 from tests.delivery.results.vendors import Vendors
@@ -182,7 +182,7 @@ class Site:
             "notify.providers.http.client.HttpClient.send": staticmethod(self.vendors.send_sms),
             "notify.stores.stores.Publisher": lambda *_: self,
             "notify.stores.stores.Limits": partial(Limits, clock=lambda: self.now().timestamp()),
-            "notify.telemetry.jobs.Jobs.start": lambda *_: None,
+            "notify.runtime.telemetry.jobs.Jobs.start": lambda *_: None,
             "notify.worker.assembly.start_watching": lambda *_: None,
         }.items():
             monkeypatch.setattr(target, value)

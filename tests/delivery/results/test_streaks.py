@@ -6,12 +6,12 @@ import pytest
 from notify import Notification
 from notify.config import BreakerSettings
 from notify.delivery.routes import find_route
-from notify.limits import ProviderAccount
-from notify.limits.evidence import FailureKind
-from notify.limits.provider_health import conditions_of
-from notify.limits.streak_lines import MOST_FAILURES, Failure, Results, Success, keys_of
+from notify.formats.recipients.routes import Route, calling_code
 from notify.lookup.advice import advise
-from notify.recipients.routes import Route, calling_code
+from notify.stores.limits import ProviderAccount
+from notify.stores.limits.evidence import FailureKind
+from notify.stores.limits.provider_health import conditions_of
+from notify.stores.limits.streak_lines import MOST_FAILURES, Failure, Results, Success, keys_of
 from tests.delivery.results.vendors import CLOSED_PORT, Accept, Http, Smtp
 
 pytestmark = pytest.mark.redis

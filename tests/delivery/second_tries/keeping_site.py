@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import httpx
 
-from notify.core.clock import site_now
+from notify.core.time.clock import site_now
 from tests.delivery.second_tries.site import second_try_site
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import CONTENT, Someone, write_workflow

@@ -9,9 +9,9 @@ import pytest
 from notify.archiver.mover import move_batch
 from notify.archiver.second_tries import SecondTryRelay
 from notify.archiver.settling import ReceiptArchive
-from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import BrokerUnavailable
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from tests.delivery.second_tries.site import second_try_site
 
 pytestmark = pytest.mark.broker

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 from notify.config.channels import SecondTrySettings
 from notify.config.profiles import shipped
 from notify.config.receipts import ReceiptScope
-from notify.core.receipts import decode_receipt, encode_receipt
+from notify.core.lifecycle.receipts import decode_receipt, encode_receipt
 from notify.providers.receipts.reading import read_receipt
 
 pytestmark = pytest.mark.unit

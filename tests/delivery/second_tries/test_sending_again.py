@@ -9,8 +9,8 @@ import httpx
 import pytest
 
 from notify import Notification
-from notify.core.person import person_key
-from notify.core.replies import Reply
+from notify.core.directory.person import person_key
+from notify.core.directory.replies import Reply
 from notify.web.console.person_paths import person_path
 from tests.delivery.second_tries.keeping_site import CODE, keeping_site
 from tests.support.waiting import eventually

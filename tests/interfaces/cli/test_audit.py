@@ -7,9 +7,9 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from notify.archive import DeadLetterStore
-from notify.archive.actions import list_actions
 from notify.cli.main import cli
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.actions import list_actions
 from tests.support.cli.parsing import options
 from tests.support.cli.running import Ran
 

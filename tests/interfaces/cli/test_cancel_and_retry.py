@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from redis import Redis
 
-from notify.archive import DeadLetterFilter
 from notify.batches import Batch, open_batches
-from notify.broker.topology import delay_queue
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.ledger import Cancellation
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.broker.topology import delay_queue
+from notify.stores.ledger import Cancellation
 from notify.testing.sandbox import Answer
 from tests.support.cli.running import Ran
 from tests.support.deployment import PROVIDERS, Deployment, sms
@@ -26,7 +26,7 @@ LATER = "2030-03-01T09:00Z"
 # Runs the command until RabbitMQ has confirmed a message that is not acknowledged yet.
 KILLED_RETRY = """
 import os
-from notify.broker.connection import Connection
+from notify.stores.broker.connection import Connection
 from notify.cli import main
 acknowledge = Connection.acknowledge
 Connection.acknowledge = lambda self, tag: acknowledge(self, tag) if tag < 5 else os._exit(9)

@@ -63,9 +63,12 @@ def test_the_help_loads_no_command() -> None:
 
 def test_one_notification_loads_neither_the_archive_nor_the_schedules() -> None:
     found = loaded("import notify.cli.send")
-    assert {"notify.client", "notify.broker"} <= found
+    assert {"notify.client", "notify.stores.broker"} <= found
     needless = {"alembic", "celery", "jinja2", "redbeat", "redis", "rich", "sqlalchemy"}
-    assert found & (needless | {"notify.batches", "notify.schedules", "notify.archive"}) == set()
+    assert (
+        found & (needless | {"notify.batches", "notify.schedules", "notify.stores.archive"})
+        == set()
+    )
 
 
 def test_a_status_loads_neither_templates_nor_an_http_client() -> None:

@@ -6,12 +6,12 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive import DeadLetterFilter
-from notify.broker import Publisher
-from notify.broker.topology import DEAD
 from notify.client import Client
 from notify.config import BrokerSettings
 from notify.core.message import Message
+from notify.stores.archive import DeadLetterFilter
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import DEAD
 from notify.testing.sandbox import Answer
 from tests.support.cli.running import Ran
 from tests.support.deployment import Deployment, sms

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.outcomes import Reason
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.support.archive.databases import on_sqlite, postgresql_in_release
 from tests.support.archive.dead_letters import ATTEMPT, dead, raw, replayed, sms
 from tests.support.archive.postgres import PASSWORD, QUOTED, PostgresServer

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
-from notify.archive.actions import list_actions
 from notify.core.outcomes import Reason
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
+from notify.stores.archive.actions import list_actions
 from tests.support.archive.dead_letters import dead, raw, replayed
 
 REASONS = ("refused", "retries_exhausted", "cancelled", "suppressed", "endpoint_disabled")

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.ledger import LedgerHealth
 from notify.lookup.queues import ledger_alarms
+from notify.stores.ledger import LedgerHealth
 
 SINCE = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 

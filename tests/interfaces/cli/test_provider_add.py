@@ -17,9 +17,9 @@ import pytest
 
 from notify.config import load_settings
 from notify.config.profiles import shipped, shipped_names, shipped_text
-from notify.doctor import sender_rates
-from notify.doctor.checks import Severity
 from notify.local.linked_config import LINKED_CONFIG, link_config
+from notify.maintenance.doctor import sender_rates
+from notify.maintenance.doctor.checks import Severity
 from tests.support.providers.push_values import EC_KEY, service_account
 from tests.support.providers.submission import PASSWORD, submission_server
 

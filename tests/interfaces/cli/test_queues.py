@@ -9,7 +9,7 @@ import pytest
 import requests
 from amqp import Message
 
-from notify.broker.topology import work_queue
+from notify.stores.broker.topology import work_queue
 from tests.support.cli.running import Ran
 from tests.support.deployment import Deployment
 from tests.support.rabbitmq.amqp_client import connect, drop

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.broker.topology import delay_queue, work_queue
 from notify.core.message import Envelope
 from notify.core.notification import new_id
+from notify.stores.broker.topology import delay_queue, work_queue
 from tests.support.deployment import Deployment, sms
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.proxy import Proxy

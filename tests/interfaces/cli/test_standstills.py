@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import requests
 
-from notify.broker.management import Management
 from notify.stores import Stores
+from notify.stores.broker.management import Management
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -40,7 +40,7 @@ def test_a_status_names_each_standstill_while_it_lasts(deployment, post, monkeyp
     eventually(lambda: advice("later").startswith("nothing"), "a beat")
 
     with monkeypatch.context() as patched:
-        patched.setattr("notify.broker.queues.QueueDepth.counts", lambda *_: None)
+        patched.setattr("notify.stores.broker.queues.QueueDepth.counts", lambda *_: None)
         patched.setattr(Management, "queues", lambda _: {})
         assert advice("queued") == "queue-missing"
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from notify.directory.suppressions import SuppressionList
+from notify.stores.directory.suppressions import SuppressionList
 from tests.support.cli.running import Ran
 from tests.support.directory.suppression_values import DOWN, hook
 

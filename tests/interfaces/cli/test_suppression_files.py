@@ -5,8 +5,8 @@ import json
 
 import pytest
 
+from notify.formats.recipients import hash_recipient
 from notify.operations.suppressions.importing import ImportedSuppression, import_suppressions
-from notify.recipients import hash_recipient
 from tests.support.intake.bills import PHONE, configure
 from tests.support.intake.table_files import xlsx
 

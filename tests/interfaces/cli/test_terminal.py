@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import DeadLetterStore
-from notify.telemetry.logs import legible
+from notify.runtime.telemetry.logs import legible
+from notify.stores.archive import DeadLetterStore
 from tests.support.archive.dead_letters import ATTEMPT, dead
 from tests.support.cli.running import Ran
 

@@ -11,7 +11,7 @@ from fastapi.routing import APIRoute
 
 from notify.config.web import ROLES, ConsoleSettings
 from notify.errors import ConfigError
-from notify.redis_client.connection import SharedRedis
+from notify.stores.redis.connection import SharedRedis
 from notify.web.console.app import SCREENS
 from tests.interfaces.console.configuring import configure, without_console
 from tests.support.deployment import Deployment

@@ -10,13 +10,13 @@ from datetime import UTC, datetime, time, timedelta
 import pytest
 from playwright.sync_api import expect
 
-from notify.archive import RecordStore
-from notify.archive.callbacks import finish_callbacks, waiting_callbacks
 from notify.config import load_settings
 from notify.config.zone_rules import load_zone
 from notify.core.deadletter import DeadLetter
+from notify.core.lifecycle.record import State
 from notify.core.notification import Notification
-from notify.core.record import State
+from notify.stores.archive import RecordStore
+from notify.stores.archive.callbacks import finish_callbacks, waiting_callbacks
 from tests.interfaces.console.configuring import configure
 from tests.interfaces.console.operating import actions, press, says
 from tests.support.archive.records import sent

@@ -6,9 +6,9 @@ import pytest
 from playwright.sync_api import expect
 
 from notify import Tenants
+from notify.core.directory.person import person_key
+from notify.core.directory.replies import Reply
 from notify.core.message import Envelope
-from notify.core.person import person_key
-from notify.core.replies import Reply
 from notify.testing.sandbox import Answer
 from notify.web.console.person_paths import person_path
 from tests.interfaces.console.configuring import configure

@@ -7,9 +7,9 @@ from itertools import product
 import pytest
 from playwright.sync_api import expect
 
-from notify.archive import RecordStore
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import State
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import State
+from notify.stores.archive import RecordStore
 from notify.web.console.delivery_rates import DeliveryTotals, RateComparison
 from tests.interfaces.console.operating import press, says
 from tests.support.archive.records import sent

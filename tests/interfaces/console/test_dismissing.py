@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 from playwright.sync_api import expect
 
-from notify.archive import DeadLetterFilter
 from notify.batches.replay_rules import ReplayRequest
 from notify.schedules.failed.replaying import replays_on
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter
 from tests.interfaces.console.operating import actions, archive, click, get, says
 from tests.support.waiting import eventually
 from tests.support.web.page_checks import HOSTILE, check_page

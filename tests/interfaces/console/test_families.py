@@ -11,8 +11,8 @@ import pytest
 from notify_client import Client
 from notify_client.testing import FakeClient
 
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
 from notify.operations.api_keys import create_key
 from notify.testing.sandbox import Answer
 from tests.support.deployment import PROVIDERS

@@ -8,12 +8,12 @@ import pytest
 from playwright.sync_api import expect
 
 from notify import Endpoints, Schedules, Tenants, load_settings
-from notify.archive.actions import list_actions
 from notify.batches.replay_rules import ReplayRequest
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.local.application import enter_urls
 from notify.local.viewer import pages as viewer
 from notify.schedules.failed.replaying import replays_on
+from notify.stores.archive.actions import list_actions
 from notify.testing.sandbox import Answer
 from notify.web.console.app import SCREENS
 from notify.web.console.person_paths import person_path

@@ -13,13 +13,13 @@ import pytest
 import requests
 from playwright.sync_api import Page, expect
 
-from notify.archive import DeadLetterFilter
 from notify.batches import Batch, open_batches
 from notify.batches.store import StoredRow
 from notify.core.deadletter import DeadLetter
 from notify.core.notification import Notification
 from notify.local.servers.ports import choose
 from notify.schedules.store import Schedules
+from notify.stores.archive import DeadLetterFilter
 from tests.interfaces.console.operating import NUMBER, actions, archive, click, get
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually

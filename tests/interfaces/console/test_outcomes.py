@@ -13,7 +13,7 @@ from notify_client import Client
 from playwright.sync_api import expect
 
 from notify import Schedules
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.lookup.status import look_up
 from notify.lookup.status_report import explained_facts, format_status
 from notify.testing.sandbox import Answer

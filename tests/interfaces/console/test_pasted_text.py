@@ -9,15 +9,15 @@ from notify_client import Client
 from playwright.sync_api import expect
 
 from notify import People
-from notify.archive.records.results import update_results
+from notify.core.directory.person import person_key
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
-from notify.core.person import person_key
-from notify.core.record import State
+from notify.core.lifecycle.record import State
 from notify.lookup import agenda
 from notify.lookup.identities import identities_of
 from notify.operations.consent import erase_history
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive.records.results import update_results
 from tests.interfaces.console.operating import archive, press, says
 from tests.support.archive.records import sent
 from tests.support.cli.running import shell_of

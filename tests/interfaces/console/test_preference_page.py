@@ -11,10 +11,10 @@ from playwright.sync_api import expect
 
 from notify.config import load_settings
 from notify.config.links import TEST_PERSON
-from notify.core.person import person_key
-from notify.directory.people import PersonUpdate
+from notify.core.directory.person import person_key
 from notify.local.servers.ports import choose
 from notify.stores import Stores
+from notify.stores.directory.people import PersonUpdate
 from notify.testing.sandbox import Sandbox
 from tests.support.deployment import ROOT, Deployment
 from tests.support.link_settings import links_environ

@@ -10,9 +10,9 @@ from notify_client import Client
 from playwright.sync_api import expect
 
 from notify import Inbox
-from notify.core.person import person_key
-from notify.directory.people import PersonUpdate
+from notify.core.directory.person import person_key
 from notify.operations.api_keys import create_key
+from notify.stores.directory.people import PersonUpdate
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
 from tests.support.link_settings import LINKS_URL

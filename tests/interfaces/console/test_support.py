@@ -17,7 +17,7 @@ from notify.config import load_settings
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, TemporaryFailure
-from notify.recipients import hash_recipient
+from notify.formats.recipients import hash_recipient
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import Answer
 from tests.interfaces.console.configuring import configure

@@ -12,10 +12,8 @@ from notify_client import Client
 from playwright.sync_api import expect
 
 from notify import Endpoints, Tenants
-from notify.archive import RecordFilter
-from notify.archive.records.broadcast_results import count_results
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
 from notify.lookup.find import search as find
 from notify.lookup.folding import list_folded
 from notify.lookup.status import look_up
@@ -23,6 +21,8 @@ from notify.operations.api_keys import create_key
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.archive import RecordFilter
+from notify.stores.archive.records.broadcast_results import count_results
 from notify.testing.sandbox import Answer
 from notify.web.console.person_paths import person_path
 from tests.interfaces.console.operating import actions, press, says

@@ -10,12 +10,12 @@ import pytest
 from playwright.sync_api import expect
 from sqlalchemy import Engine, event
 
-from notify.archive.records.usage_gaps import note_gaps
 from notify.archiver.usage import UsageCounter
 from notify.core.labels import TENANT_LABEL
-from notify.core.months import Month
+from notify.core.time.months import Month
 from notify.lookup.usage import usage_notes
 from notify.stores import Stores
+from notify.stores.archive.records.usage_gaps import note_gaps
 from tests.interfaces.console.operating import says
 from tests.support.archive.records import sent
 from tests.support.cli.running import shell_of

@@ -7,8 +7,8 @@ from datetime import datetime
 import pytest
 
 from notify import Client, Notification, QueueDown, QueueFull
-from notify.broker.management import Management
 from notify.lookup.queues import down_queues
+from notify.stores.broker.management import Management
 from tests.interfaces.finished_email.site import Site, address, mail
 from tests.support.rabbitmq.node import stopped_queue
 from tests.support.waiting import eventually

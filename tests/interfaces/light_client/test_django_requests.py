@@ -18,8 +18,8 @@ from notify_client.django import EmailBackend, ErrorMailHandler, notifications_o
 from notify_client.email_rules import refused_fields, refused_headers
 from notify_client.testing import FakeClient
 
-from notify.core import email_fields
-from notify.core.attachments import Attachment
+from notify.core.fields import email_fields
+from notify.core.fields.attachments import Attachment
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from tests.support.outbox_applications import configure_django

@@ -9,7 +9,7 @@ from notify_client import IdReused, InvalidRequest
 from notify_client.emails import is_address
 from notify_client.testing import FakeClient
 
-from notify.core.recipient_syntax import address_problem, unquoted_address
+from notify.core.fields.recipient_syntax import address_problem, unquoted_address
 
 pytestmark = pytest.mark.unit
 

@@ -14,8 +14,8 @@ import pytest
 import requests
 
 from notify.config.channels import TextSettings
+from notify.core.fields.segments import count
 from notify.core.notification import Notification
-from notify.core.segments import count
 from notify.errors import ConfigError
 from notify.local.servers import Servers
 from notify.testing.sandbox import Answer, Sandbox

@@ -21,8 +21,8 @@ from uuid import uuid4
 import pytest
 import requests
 
-from notify.core.callbacks import callback_for
-from notify.core.record import State
+from notify.core.lifecycle.callbacks import callback_for
+from notify.core.lifecycle.record import State
 from notify.local.servers import Servers
 from notify.operations.api_keys import create_key
 from notify.stores import Stores

@@ -8,13 +8,13 @@ import pytest
 import redis
 from sqlalchemy import Engine
 
-from notify.archive import DeadLetterFilter, database
-from notify.broker import Publisher
 from notify.config import Settings, load_settings
 from notify.errors import StoreUnavailable
 from notify.lookup.queues import read_queues
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.stores import Stores
+from notify.stores.archive import DeadLetterFilter, database
+from notify.stores.broker import Publisher
 from notify.web.api.app import build_api
 from notify.web.console.app import build_console
 from notify.web.services import open_services

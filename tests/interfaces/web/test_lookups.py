@@ -15,11 +15,11 @@ import pytest
 
 from notify.core.message import Envelope
 from notify.core.outcomes import Accepted, Reason
-from notify.ledger import ClaimTerms, HistoryEntry, NextStep
 from notify.lookup.advice import advise
 from notify.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.ledger import ClaimTerms, HistoryEntry, NextStep
 from notify.testing.sandbox import Sandbox
 from tests.support.archive.dead_letters import dead
 from tests.support.archive.replayable import dead_letter

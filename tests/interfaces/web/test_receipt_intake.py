@@ -17,13 +17,13 @@ import pytest
 import requests
 from pydantic import SecretStr
 
-from notify.broker.topology import RECEIPTS
 from notify.config import ProfileProvider, load_settings
 from notify.config.receipts import ReceiptScope
+from notify.core.lifecycle.receipts import DeliveryReceipt, decode_receipt
 from notify.core.message import Envelope
-from notify.core.receipts import DeliveryReceipt, decode_receipt
 from notify.local.servers import Servers
 from notify.providers.http_provider import RequestComposer
+from notify.stores.broker.topology import RECEIPTS
 from notify.testing.sandbox import Sandbox, bounce
 from tests.support.deployment import Deployment, sms
 from tests.support.monitoring.scrapes import samples, value

@@ -18,9 +18,9 @@ import requests
 from fastapi import FastAPI
 
 from notify.config import PROCESSES, load_settings
-from notify.doctor import api as doctor
-from notify.telemetry.logs import set_up_logging
-from notify.telemetry.metrics import WebMetrics
+from notify.maintenance.doctor import api as doctor
+from notify.runtime.telemetry.logs import set_up_logging
+from notify.runtime.telemetry.metrics import WebMetrics
 from notify.web.monitoring import RequestMonitor
 from notify.web.uvicorn_internals import WebServer
 from tests.support.archive.postgres import PostgresServer

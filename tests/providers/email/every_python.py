@@ -147,7 +147,7 @@ def file_name(text: str) -> str:
 
 
 def _attachment(text: str, folder: Path) -> Any:
-    from notify.core.attachments import Attachment
+    from notify.core.fields.attachments import Attachment
     from notify.errors import InvalidNotification
 
     content = bytes(range(256))

@@ -5,13 +5,13 @@ from datetime import timedelta
 
 import pytest
 
-from notify.archive import DeadLetterStore, PrivacyStore, erasing
-from notify.archive.erasing_copies import copy_keys, letter_without_copy
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.recipients import hash_recipient
-from notify.recipients.addressees import without_addressee
+from notify.formats.recipients import hash_recipient
+from notify.formats.recipients.addressees import without_addressee
+from notify.stores.archive import DeadLetterStore, PrivacyStore, erasing
+from notify.stores.archive.erasing_copies import copy_keys, letter_without_copy
 from tests.support.archive.dead_letters import NOW
 from tests.support.providers.finished_emails import finished
 

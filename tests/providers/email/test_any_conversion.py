@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from notify.core import mime
+from notify.core.fields import mime
 from notify.providers.http_provider import RequestComposer
 from tests.support.providers.contracts import contract, settings_of
 from tests.support.providers.finished_emails import finished

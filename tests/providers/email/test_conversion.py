@@ -10,9 +10,9 @@ import pytest
 from notify.config.providers import PythonProvider
 from notify.core.outcomes import CannotSend
 from notify.errors import InvalidNotification
-from notify.mail.content import content_of
-from notify.mail.headers import readable
-from notify.mail.layout import ConversionLoss
+from notify.formats.mail.content import content_of
+from notify.formats.mail.headers import readable
+from notify.formats.mail.layout import ConversionLoss
 from notify.providers import conversion_losses, for_own_class
 from notify.providers.email.seven_bits import in_seven_bits
 from notify.providers.http_provider import RequestComposer

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from notify import Attachment, InvalidNotification, Notification, Settings
 from notify.config.api_keys import ApiKey
 from notify.config.senders import SenderList, allows_sender
-from notify.core.email_fields import EMAIL_FIELDS, Mailbox
+from notify.core.fields.email_fields import EMAIL_FIELDS, Mailbox
 from notify.core.outcomes import PermanentFailure
 from notify.errors import NotAllowed
 from notify.intake import SendRequest

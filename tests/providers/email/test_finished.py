@@ -11,7 +11,7 @@ from notify.config.channels import EmailSettings
 from notify.config.provider_warnings import provider_warnings
 from notify.config.receipts import ReceiptAddress
 from notify.config.web import SmtpSettings
-from notify.core.mime import parts
+from notify.core.fields.mime import parts
 from notify.core.outcomes import Reason
 from notify.local.viewer.emails import open_email
 from notify.providers import build_provider

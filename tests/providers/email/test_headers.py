@@ -15,7 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from notify.config import AttachmentSettings
-from notify.core.attachments import Attachment
+from notify.core.fields.attachments import Attachment
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.errors import ConfigError, InvalidNotification
 from tests.providers.email.every_python import FRAGMENTS, HEADERS, check_all, file_name

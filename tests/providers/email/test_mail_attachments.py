@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from notify.config import AttachmentSettings
-from notify.core.attachments import Attachment
+from notify.core.fields.attachments import Attachment
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import InvalidNotification
 from notify.providers import Provider, build_provider

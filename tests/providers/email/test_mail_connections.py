@@ -63,7 +63,7 @@ def test_a_connection_that_rests_is_not_cut_off_by_the_deadline_of_before() -> N
         assert peer.connections == 1
 
 
-@pytest.mark.parametrize("limit", ["providers.email.smtp.MAX_IDLE", "core.lifetimes.LIFETIME"])
+@pytest.mark.parametrize("limit", ["providers.email.smtp.MAX_IDLE", "core.time.lifetimes.LIFETIME"])
 def test_an_idle_or_old_connection_is_replaced(monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
     monkeypatch.setattr(f"notify.{limit}", 0.0)
     with Peer(mail_server()) as peer:

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from notify.config import AttachmentSettings
-from notify.core.attachments import Attachment
+from notify.core.fields.attachments import Attachment
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from tests.support.providers.values import TEXTS, mail, mail_settings, written

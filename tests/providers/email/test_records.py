@@ -5,17 +5,17 @@ from dataclasses import replace
 
 import pytest
 
-from notify.archive import DeadLetterStore, PrivacyStore, RecordStore
 from notify.core.copies import LeftOut
 from notify.core.deadletter import from_envelope
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.settlement import apply_receipt, settle, whom_to_suppress
+from notify.core.lifecycle.status import Ending, StatusEvidence, may_have_arrived
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, State
-from notify.core.settlement import apply_receipt, settle, whom_to_suppress
-from notify.core.status import Ending, StatusEvidence, may_have_arrived
+from notify.formats.recipients import hash_recipient, mask
+from notify.formats.recipients.copies import copy_records
 from notify.lookup.story import copy_status
-from notify.recipients import hash_recipient, mask
-from notify.recipients.copies import copy_records
+from notify.stores.archive import DeadLetterStore, PrivacyStore, RecordStore
 from tests.support.archive.dead_letters import NOW
 from tests.support.providers.receipt_values import receipt
 from tests.support.providers.values import ADDRESS, mail

@@ -21,7 +21,7 @@ from notify import Attachment, InvalidNotification, Schedules, load_settings
 from notify.core.copies import separate_id
 from notify.core.message import Envelope
 from notify.errors import InvalidInput
-from notify.recipients import hash_recipient
+from notify.formats.recipients import hash_recipient
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
 from tests.support.deployment import PROVIDERS, ROOT, Deployment

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from notify.core.outcomes import PermanentFailure, Reason
-from notify.loop import in_thread
 from notify.providers.http.addresses import AddressGuard
 from notify.providers.http.client import HttpClient, Request
 from notify.providers.http.tokens import Token, TokenCache
+from notify.runtime.loop import in_thread
 from tests.support.looping import results, start
 from tests.support.plugins.capabilities import UNSHARE
 from tests.support.providers.peers import OK, Peer, answering, read_request
@@ -77,7 +77,7 @@ def test_greenlets_wait_for_one_token(loop):
 _SILENT_NAMES = """
 import fcntl, ipaddress, os, socket, struct, threading
 from functools import partial
-from notify.loop.runner import EventLoop
+from notify.runtime.loop.runner import EventLoop
 from notify.providers.http.addresses import AddressGuard
 from notify.providers.http.client import HttpClient, Request
 from tests.support.looping import results, start

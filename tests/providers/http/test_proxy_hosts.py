@@ -7,7 +7,7 @@ from pydantic import SecretStr
 
 from notify.config.callbacks import CallbackSettings
 from notify.config.providers import EndpointProvider
-from notify.core.endpoints import new_secret
+from notify.core.directory.endpoints import new_secret
 from notify.core.placeholders import callback_host
 from notify.providers import build_provider
 from notify.providers.http.addresses import AddressForbidden, AddressGuard

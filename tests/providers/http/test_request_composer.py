@@ -12,9 +12,9 @@ from pydantic import SecretStr
 
 from notify.config.profiles import PLACEHOLDERS, Profile
 from notify.config.providers import ProfileProvider
-from notify.core.exact_json import parse_json
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
+from notify.core.text.exact_json import parse_json
 from notify.errors import ConfigError
 from notify.providers.http.client import Request
 from notify.providers.http.placeholders import add_query, fill_url

@@ -6,9 +6,9 @@ import pytest
 
 from notify import InvalidNotification
 from notify.config.profiles import shipped
-from notify.core.clock import site_now
-from notify.core.fitting import largest_fitting
+from notify.core.fields.fitting import largest_fitting
 from notify.core.outcomes import PermanentFailure
+from notify.core.time.clock import site_now
 from notify.intake import prepare
 from notify.providers.http.content import check_fits
 from tests.support.configs import WEBHOOK, load

@@ -7,10 +7,10 @@ import pytest
 
 from notify import InvalidNotification, Notification
 from notify.config.profiles import shipped
-from notify.core.devices import Device
+from notify.core.fields.devices import Device
+from notify.formats.recipients import channel_of, hash_recipient, mask
 from notify.providers.http.answers import lookup, read_body
 from notify.providers.http.client import Response
-from notify.recipients import channel_of, hash_recipient, mask
 from notify.testing import FakeClient
 from notify.testing.sandbox import example_device
 from tests.support.providers.push_errors import PUSH_ERRORS

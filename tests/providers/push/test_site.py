@@ -9,11 +9,11 @@ import pytest
 
 from notify import Client, InvalidNotification
 from notify.batches.replay_rules import ReplayEdits
-from notify.core.person import person_key
-from notify.directory.people import PersonUpdate
-from notify.exporter.heartbeat import heartbeat
+from notify.core.directory.person import person_key
+from notify.maintenance.exporter.heartbeat import heartbeat
 from notify.providers.push.web_push import public_key
 from notify.stores import Stores
+from notify.stores.directory.people import PersonUpdate
 from notify.testing.sandbox import Answer, Sandbox, example_device
 from tests.support.deployment import ROOT, Deployment
 from tests.support.providers.push_values import CONTENT, EC_KEY, push, service_account

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from notify.archive import RecordStore
+from notify.stores.archive import RecordStore
 
 
 @pytest.fixture

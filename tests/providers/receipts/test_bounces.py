@@ -5,10 +5,10 @@ from base64 import encodebytes
 import pytest
 
 from notify.errors import ForgedReceipt, InvalidInput
+from notify.formats.recipients import hash_recipient
 from notify.providers.email.smtp_replies import SmtpStage, refusal
 from notify.providers.receipts.bounces import read_bounces
 from notify.providers.receipts.reading import read_receipt
-from notify.recipients import hash_recipient
 from tests.support.providers.bounces import (
     ADA,
     DAEMON,

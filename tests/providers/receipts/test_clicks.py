@@ -11,13 +11,13 @@ import pytest
 import requests
 from notify_client import Client, verify_callback
 
-from notify.archive import RecordFilter
 from notify.core.copies import CopyRecord
-from notify.core.receipts import CLICK_CODE, encode_receipt
-from notify.core.record import State
+from notify.core.lifecycle.receipts import CLICK_CODE, encode_receipt
+from notify.core.lifecycle.record import State
+from notify.formats.recipients import hash_recipient
 from notify.providers.receipts.events import split_events
 from notify.providers.receipts.reading import read_click, read_receipt
-from notify.recipients import hash_recipient
+from notify.stores.archive import RecordFilter
 from tests.providers.receipts.records import records
 from tests.support.archive.dead_letters import NOW
 from tests.support.archive.records import DAY, sent

@@ -6,10 +6,10 @@ from itertools import count
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from notify.archive import RecordFilter
 from notify.config.callbacks import CallbackSettings
-from notify.core.record import State
-from notify.core.settlement import settle
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.settlement import settle
+from notify.stores.archive import RecordFilter
 from tests.providers.receipts.records import records
 from tests.support.archive.records import sent
 from tests.support.providers.receipt_values import receipt

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from notify.config.receipts import ReceiptScope
-from notify.core.receipts import decode_receipt, encode_receipt
+from notify.core.lifecycle.receipts import decode_receipt, encode_receipt
 from notify.errors import ForgedReceipt, InvalidInput
 from notify.providers.receipts.bounces import read_bounces
 from notify.providers.receipts.events import split_events

@@ -12,13 +12,13 @@ import pytest
 from notify.config import Settings
 from notify.config.profiles import ReceiptSpec, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
-from notify.core.receipts import DeliveryReceipt, decode_receipt, encode_receipt
+from notify.core.lifecycle.receipts import DeliveryReceipt, decode_receipt, encode_receipt
 from notify.errors import ForgedReceipt, InvalidInput
+from notify.formats.recipients import hash_recipient
 from notify.providers.http_provider import HttpProvider
 from notify.providers.receipts.events import split_events
 from notify.providers.receipts.reading import read_events, read_receipt
 from notify.providers.receipts.signatures import CHECKS, VendorRequest
-from notify.recipients import hash_recipient
 from notify.testing.sandbox import Answer, Sandbox
 from tests.support.configs import EMAIL, SMS, problems
 from tests.support.providers.receipt_examples import (

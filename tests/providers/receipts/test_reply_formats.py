@@ -11,10 +11,10 @@ import pytest
 from pydantic import SecretStr
 
 from notify.config.profiles import shipped, shipped_names
-from notify.core.replies import decode_reply_text, encode_reply
+from notify.core.directory.replies import decode_reply_text, encode_reply
 from notify.errors import ForgedReceipt, MessageError
+from notify.formats.recipients import read_recipient
 from notify.providers.receipts.reply_fields import read_sender
-from notify.recipients import read_recipient
 from tests.support.providers.receipt_examples import (
     EXAMPLES,
     GATEWAYS,

@@ -11,18 +11,18 @@ from typing import Any
 import pytest
 
 from notify.config import Settings, load_settings
-from notify.core.callbacks import callback_for, is_reported
+from notify.core.lifecycle.callbacks import callback_for, is_reported
+from notify.core.lifecycle.receipts import decode_receipt, encode_receipt
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.second_tries import is_second_try
+from notify.core.lifecycle.settlement import generation_of, settle, suppresses, whom_to_suppress
 from notify.core.message import check_id
 from notify.core.notification import Notification
-from notify.core.receipts import decode_receipt, encode_receipt
-from notify.core.record import State
-from notify.core.second_tries import is_second_try
-from notify.core.settlement import generation_of, settle, suppresses, whom_to_suppress
 from notify.errors import InvalidNotification, MessageError
 from notify.intake import prepare
 from notify.providers.routing import candidates
+from notify.runtime.telemetry.jobs import Jobs
 from notify.schedules.schedule import notification, read_schedule
-from notify.telemetry.jobs import Jobs
 from notify.templates import Templates
 from tests.support.archive.dead_letters import NOW, sms
 from tests.support.archive.records import sent

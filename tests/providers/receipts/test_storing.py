@@ -12,15 +12,15 @@ from uuid import uuid4
 
 import pytest
 
-from notify.archive import DeadLetterStore, RecordStore
-from notify.archive.copying import copy_archive, count_rows
 from notify.archiver.settling import ReceiptArchive
-from notify.core.replies import Reply
-from notify.directory.suppressions import SuppressionList
+from notify.core.directory.replies import Reply
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.ledger import Ledger
-from notify.redis_client.connection import SharedRedis
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
+from notify.stores.archive import DeadLetterStore, RecordStore
+from notify.stores.archive.copying import copy_archive, count_rows
+from notify.stores.directory.suppressions import SuppressionList
+from notify.stores.ledger import Ledger
+from notify.stores.redis.connection import SharedRedis
 from tests.providers.receipts.records import records
 from tests.support.archive.dead_letters import NOW
 from tests.support.archive.records import ADA, DAY, sent

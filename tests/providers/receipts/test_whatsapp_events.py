@@ -9,11 +9,11 @@ from urllib.parse import urlencode
 
 import pytest
 
-from notify.archive.records.sums import quarters
-from notify.core.callbacks import callback_for, reply_callback_for
-from notify.core.record import State
-from notify.core.replies import decode_reply, encode_reply
+from notify.core.directory.replies import decode_reply, encode_reply
+from notify.core.lifecycle.callbacks import callback_for, reply_callback_for
+from notify.core.lifecycle.record import State
 from notify.providers.receipts.reading import read_events, read_receipt
+from notify.stores.archive.records.sums import quarters
 from tests.providers.receipts.records import records
 from tests.support.archive.dead_letters import NOW
 from tests.support.archive.records import sent

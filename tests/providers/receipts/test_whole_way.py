@@ -15,22 +15,22 @@ from uuid import uuid4
 import pytest
 import requests
 
-from notify.archive import RecordStore
 from notify.archiver.callbacks import CallbackRelay
-from notify.broker import Publisher
-from notify.broker.topology import RECEIPTS
 from notify.config import BrokerSettings, load_settings
 from notify.config.receipts import ReceiptScope
-from notify.core.callbacks import callback_for
 from notify.core.deadletter import from_envelope
+from notify.core.lifecycle.callbacks import callback_for
+from notify.core.lifecycle.receipts import encode_receipt
+from notify.core.lifecycle.record import State
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.core.receipts import encode_receipt
-from notify.core.record import State
 from notify.errors import BrokerUnavailable, StoreUnavailable
 from notify.local.servers import Servers
 from notify.providers.webhooks.standard_webhooks import rejection_reason
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
+from notify.stores.archive import RecordStore
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import RECEIPTS
 from notify.testing.sandbox import Answer, Sandbox
 from tests.support.archive.records import sent
 from tests.support.deployment import Deployment, new_archive, sms

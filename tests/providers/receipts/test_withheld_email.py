@@ -2,13 +2,13 @@
 
 import pytest
 
-from notify.core.receipts import ReceiptState, decode_receipt, encode_receipt
-from notify.core.record import State
-from notify.core.settlement import is_complaint, settle, whom_to_suppress
-from notify.core.suppression_causes import new_cause
+from notify.core.directory.suppression_causes import new_cause
+from notify.core.lifecycle.receipts import ReceiptState, decode_receipt, encode_receipt
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.settlement import is_complaint, settle, whom_to_suppress
+from notify.formats.recipients import hash_recipient
 from notify.providers.receipts.events import split_events
 from notify.providers.receipts.reading import read_receipt
-from notify.recipients import hash_recipient
 from tests.support.archive.records import sent
 from tests.support.providers.receipt_examples import NOW, provider_named, settings
 

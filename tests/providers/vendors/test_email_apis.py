@@ -10,8 +10,8 @@ import pytest
 
 from notify.config import AttachmentSettings
 from notify.config.profiles import shipped, shipped_names
-from notify.core.attachments import Attachment
-from notify.core.email_features import FEATURES
+from notify.core.fields.attachments import Attachment
+from notify.core.fields.email_features import FEATURES
 from notify.errors import ConfigError
 from notify.providers import build_provider
 from tests.support.configs import SMS, load

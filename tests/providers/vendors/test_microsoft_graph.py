@@ -8,8 +8,8 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from notify.core.attachments import Attachment
-from notify.core.email_features import FEATURES
+from notify.core.fields.attachments import Attachment
+from notify.core.fields.email_features import FEATURES
 from notify.providers.routing import capable
 from tests.support.providers.contracts import contract, settings_of
 from tests.support.providers.peers import Peer, drip

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import DeadLetterStore, RecordStore
+from notify.stores.archive import DeadLetterStore, RecordStore
 from tests.stores.archive.rabbit import Rabbit
 from tests.support.archive.postgres import PostgresServer
 

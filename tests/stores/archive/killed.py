@@ -9,10 +9,10 @@ import sys
 import threading
 from collections.abc import Sequence
 
-from notify.archive import DeadLetterStore
 from notify.archiver.archiver import Archiver, ArchiverOptions
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
+from notify.stores.archive import DeadLetterStore
 
 
 class Deadly(DeadLetterStore):

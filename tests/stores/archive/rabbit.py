@@ -8,8 +8,8 @@ from urllib.parse import quote
 import pika
 import requests
 
-from notify.broker.topology import DEAD, Topology, build
 from notify.core.message import Message
+from notify.stores.broker.topology import DEAD, Topology, build
 from tests.support.waiting import eventually
 
 PAIRS = [("sms", "normal"), ("email", "urgent")]

@@ -5,11 +5,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from notify.archive import DeadLetterStore
 from notify.archiver.archiver import Archiver, ArchiverOptions
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
 from notify.errors import StoreUnavailable
+from notify.stores.archive import DeadLetterStore
 from tests.support.waiting import eventually
 
 

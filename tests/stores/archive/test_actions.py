@@ -4,12 +4,12 @@ from contextlib import closing
 
 from sqlalchemy import select, update
 
-from notify.archive import DeadLetterStore, PrivacyStore
-from notify.archive.actions import list_actions, note_action
-from notify.archive.schema import ACTIONS
 from notify.batches.batch import Batch
 from notify.batches.store import BatchStore
-from notify.upgrade.leftovers import mask_stored_names
+from notify.maintenance.upgrade.leftovers import mask_stored_names
+from notify.stores.archive import DeadLetterStore, PrivacyStore
+from notify.stores.archive.actions import list_actions, note_action
+from notify.stores.archive.schema import ACTIONS
 
 
 def test_the_consoles_actions_and_the_commands_are_one_list(archive_url: str) -> None:

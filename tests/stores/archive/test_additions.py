@@ -4,12 +4,12 @@ from contextlib import closing
 
 import pytest
 
-from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
-from notify.archive.copying import copy_archive
-from notify.archive.migrations import additions
-from notify.archive.migrations.additions import Addition
-from notify.archive.records import RecordStore
 from notify.errors import StoreUnavailable
+from notify.stores.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
+from notify.stores.archive.copying import copy_archive
+from notify.stores.archive.migrations import additions
+from notify.stores.archive.migrations.additions import Addition
+from notify.stores.archive.records import RecordStore
 from tests.support.archive.dead_letters import dead
 
 KNOWN = additions.ADDITIONS[-1].number

@@ -12,10 +12,10 @@ from typing import Any
 import pika.data
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archiver.letters import CountedArchive
 from notify.core.message import Message
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.stores.archive.rabbit import Rabbit
 from tests.stores.archive.running import FaultyStore, archiving
 from tests.stores.archive.waiting import ALL, letters, until_archived, until_empty

@@ -5,18 +5,18 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archive import RecordStore
-from notify.archive.meta import read_meta
-from notify.archive.records.results import has_unjudged, update_results
 from notify.archiver.bookkeeping import SMALL_BATCH
 from notify.archiver.changes import note_checkpoint
 from notify.archiver.health import is_archive_restored
 from notify.archiver.mover import move_batch
 from notify.config import load_settings
-from notify.core.archive_meta import CHECKPOINT, LAST_RECORD
-from notify.core.record import State
+from notify.core.lifecycle.record import State
+from notify.core.storage.archive_meta import CHECKPOINT, LAST_RECORD
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
+from notify.stores.archive import RecordStore
+from notify.stores.archive.meta import read_meta
+from notify.stores.archive.records.results import has_unjudged, update_results
 from tests.support.archive.dead_letters import record_sent, sms
 from tests.support.archive.records import sent
 

@@ -4,13 +4,13 @@ from contextlib import closing
 
 import pytest
 
-from notify.archive import DeadLetterStore
-from notify.archive.callbacks import OUTBOXES, add_opt_out_callback, waiting_callbacks
-from notify.archive.records import RecordStore
-from notify.archive.records.results import update_results
 from notify.core import deadletter
+from notify.core.lifecycle.record import State
 from notify.core.message import Envelope, encode
-from notify.core.record import State
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.callbacks import OUTBOXES, add_opt_out_callback, waiting_callbacks
+from notify.stores.archive.records import RecordStore
+from notify.stores.archive.records.results import update_results
 from tests.support.archive.dead_letters import NOW, sms
 from tests.support.archive.records import sent
 from tests.support.providers.receipt_values import receipt

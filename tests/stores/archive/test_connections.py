@@ -4,12 +4,12 @@ from contextlib import closing
 
 import pytest
 
-from notify.archive import psycopg_internals
-from notify.archive.database import Database
 from notify.config import ArchiveSettings, Settings
 from notify.config.secrets import with_passwords
-from notify.core import lifetimes
+from notify.core.time import lifetimes
 from notify.errors import StoreUnavailable
+from notify.stores.archive import psycopg_internals
+from notify.stores.archive.database import Database
 from tests.support.archive.postgres import PASSWORD
 from tests.support.mounts import Mount
 from tests.support.providers.peers import make_certificate

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 from sqlalchemy import select
 
-from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, Purge
-from notify.archive.copying import check_target, copy_archive, count_rows
-from notify.archive.schema import METADATA
 from notify.batches import Batch
 from notify.batches.store import BatchStore, StoredRow
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, StoreUnavailable
+from notify.stores.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, Purge
+from notify.stores.archive.copying import check_target, copy_archive, count_rows
+from notify.stores.archive.schema import METADATA
 from tests.support.archive.databases import on_postgresql, on_sqlite
 from tests.support.archive.dead_letters import dead, raw, replayed
 from tests.support.archive.postgres import PostgresServer

@@ -5,10 +5,10 @@ from itertools import permutations
 
 import pytest
 
-from notify.archive import RecordStore
-from notify.archive.records.sums import quarters
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import State
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import State
+from notify.stores.archive import RecordStore
+from notify.stores.archive.records.sums import quarters
 from tests.support.archive.dead_letters import NOW
 from tests.support.archive.records import DAY, sent
 

@@ -9,13 +9,13 @@ from itertools import permutations
 import pytest
 from sqlalchemy import Engine, event, update
 
-from notify.archive import DeadLetterStore
-from notify.archive.records import RecordStore, descendants
-from notify.archive.records.digest_items import digests_of, digests_of_broadcast, items_of
-from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS
 from notify.core.deadletter import DeadLetter
 from notify.core.family import left_out_notes
-from notify.core.record import NotificationRecord, State
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.records import RecordStore, descendants
+from notify.stores.archive.records.digest_items import digests_of, digests_of_broadcast, items_of
+from notify.stores.archive.schema import DEAD_LETTERS, NOTIFICATIONS
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 OF_NEWS = {"notify.broadcast": "news"}

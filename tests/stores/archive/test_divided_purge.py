@@ -8,10 +8,10 @@ import pytest
 from sqlalchemy import event
 from sqlalchemy.engine import Engine
 
-from notify.archive import RecordFilter
-from notify.archive.meta import leasing, raise_meta, read_meta
-from notify.archive.records import purging
-from notify.core.times import micros
+from notify.core.time.times import micros
+from notify.stores.archive import RecordFilter
+from notify.stores.archive.meta import leasing, raise_meta, read_meta
+from notify.stores.archive.records import purging
 from tests.support.archive.databases import on_postgresql
 from tests.support.archive.dead_letters import NOW, dead
 from tests.support.archive.records import DAY, sent

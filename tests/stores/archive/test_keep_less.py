@@ -5,8 +5,8 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 from notify import load_settings
-from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.deadletter import DeadLetter
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.support.cli.running import offline  # noqa: F401
 from tests.support.configs import problems
 

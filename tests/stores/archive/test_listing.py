@@ -8,9 +8,9 @@ from itertools import product
 import pytest
 from sqlalchemy import event
 
-from notify.archive import RecordFilter
-from notify.archive.records.sums import Periods, quarters
-from notify.core.record import State
+from notify.core.lifecycle.record import State
+from notify.stores.archive import RecordFilter
+from notify.stores.archive.records.sums import Periods, quarters
 from tests.support.archive.dead_letters import NOW
 from tests.support.archive.records import DAY, SECOND, sent
 
@@ -44,7 +44,7 @@ def pages(records, **wanted):
 
 @pytest.mark.parametrize("bounded", [False, True])
 def test_pages_have_every_match_once_however_little_each_examines(records, monkeypatch, bounded):
-    monkeypatch.setattr("notify.archive.records.listing.EXAMINED", 15)
+    monkeypatch.setattr("notify.stores.archive.records.listing.EXAMINED", 15)
     stored = [*mixed(150)]
     records.add(stored)
     for application, template, team in product([None, "crm"], [None, "receipt"], [None, "0"]):
@@ -64,7 +64,7 @@ def test_pages_have_every_match_once_however_little_each_examines(records, monke
 
 
 def test_other_webhooks_are_found_without_reading_past_callbacks(records, monkeypatch):
-    monkeypatch.setattr("notify.archive.records.listing.EXAMINED", 5)
+    monkeypatch.setattr("notify.stores.archive.records.listing.EXAMINED", 5)
     hook = {"channel": "webhook", "provider": "callback-shop"}
     records.add([sent("own", channel="webhook", provider="callback-of-mine")])
     records.add(sent(f"status:{n}", day=1, **hook) for n in range(30))

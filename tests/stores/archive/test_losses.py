@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.local.servers import PrivateServers
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.stores.archive.rabbit import Rabbit
 from tests.stores.archive.running import FaultyStore, Outage, archiving
 from tests.stores.archive.waiting import ALL, letters, until_archived, until_empty

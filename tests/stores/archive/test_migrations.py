@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from sqlalchemy import select
 
-from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, RecordStore, migrations
-from notify.archive.schema import ACTIVITY, METADATA, NOTIFICATION_LABELS, NOTIFICATIONS
 from notify.errors import StoreUnavailable
+from notify.stores.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, RecordStore, migrations
+from notify.stores.archive.schema import ACTIVITY, METADATA, NOTIFICATION_LABELS, NOTIFICATIONS
 from tests.support.archive import next_schema
 from tests.support.archive.dead_letters import NOW, dead, raw
 from tests.support.archive.older_schemas import rebuild_as

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import DeadLetterStore
+from notify.stores.archive import DeadLetterStore
 from tests.support.archive.dead_letters import dead
 
 

@@ -7,11 +7,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import redis
 
-from notify.archive import RecordFilter, RecordStore
-from notify.archive.meta import raise_meta
-from notify.broker.topology import DEAD
-from notify.core.archive_meta import COUNTER
 from notify.core.message import Envelope
+from notify.core.storage.archive_meta import COUNTER
+from notify.stores.archive import RecordFilter, RecordStore
+from notify.stores.archive.meta import raise_meta
+from notify.stores.broker.topology import DEAD
 from tests.support import provision
 from tests.support.archive.dead_letters import record_sent, sms
 from tests.support.deployment import Deployment
@@ -24,7 +24,7 @@ DIES_AFTER_ITS_COMMIT = """
 import signal
 from notify import load_settings
 from notify.archiver.process import run_archiver
-from notify.ledger.stream import RecordStream
+from notify.stores.ledger.stream import RecordStream
 
 RecordStream.remove = lambda *_, **__: signal.raise_signal(signal.SIGKILL)
 run_archiver(load_settings())

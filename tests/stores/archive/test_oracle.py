@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import pytest
 
-from notify.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore
-from notify.archive.browsing import browse, freeze
-from notify.archive.search import COUNTABLE, INDEXES, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
-from notify.recipients import canonical
+from notify.formats.recipients import canonical
+from notify.stores.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore
+from notify.stores.archive.letters.browsing import browse, freeze
+from notify.stores.archive.letters.search import COUNTABLE, INDEXES, LABEL, SPANS
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, replayed
 
 pytestmark = pytest.mark.costly
@@ -108,7 +108,7 @@ def test_as_who_looks_at_every_letter(
     store: DeadLetterStore, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if seed:  # Most values count as common, as in a large archive.
-        monkeypatch.setattr("notify.archive.search._MAX_COUNTED", 10)
+        monkeypatch.setattr("notify.stores.archive.letters.search._MAX_COUNTED", 10)
     rng = random.Random(seed)
     store.add([_letter(number, rng) for number in range(_LETTERS)])
     for seq in rng.sample(range(1, _LETTERS + 1), 30):

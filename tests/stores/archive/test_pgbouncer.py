@@ -11,15 +11,15 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore, RecordStore, psycopg_internals
-from notify.archive.copying import copy_archive
-from notify.archive.database import Database, time_limit
-from notify.archive.records import purging
 from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.errors import StoreUnavailable
 from notify.local.servers import ports, programs
 from notify.local.servers.process import GuardedProcess
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore, RecordStore, psycopg_internals
+from notify.stores.archive.copying import copy_archive
+from notify.stores.archive.database import Database, time_limit
+from notify.stores.archive.records import purging
 from tests.support.archive.dead_letters import NOW, dead
 from tests.support.archive.postgres import ACCOUNT, PASSWORD, USER, as_account
 from tests.support.archive.records import DAY, sent

@@ -12,10 +12,6 @@ from sqlalchemy import event
 from sqlalchemy.engine import Engine
 
 from notify import People
-from notify.archive import DeadLetterStore
-from notify.archive.pending import RecentPending
-from notify.archive.records.results import has_unjudged, update_results
-from notify.archive.records.writing import save_records
 from notify.archiver.changes import ChangeKeeper
 from notify.archiver.erasures import LateLetters, has_unchecked_letters
 from notify.archiver.mover import Gathering, move_waiting
@@ -23,10 +19,14 @@ from notify.archiver.poller import Poller, poll_stores
 from notify.archiver.restores import advance_counters
 from notify.archiver.streaks import ReceiptResults
 from notify.config import load_settings
-from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import LedgerUnavailable, StoreUnavailable
+from notify.runtime.telemetry.jobs import Jobs
 from notify.stores import Stores
-from notify.telemetry.jobs import Jobs
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.pending import RecentPending
+from notify.stores.archive.records.results import has_unjudged, update_results
+from notify.stores.archive.records.writing import save_records
 from tests.support.archive.dead_letters import dead
 from tests.support.archive.records import sent
 from tests.support.deployment import sms

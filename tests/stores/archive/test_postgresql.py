@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, Purge
 from notify.core.deadletter import DeadLetter
 from notify.errors import StoreUnavailable
+from notify.stores.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, Purge
 from tests.stores.archive.rabbit import Rabbit
 from tests.stores.archive.running import archiving
 from tests.stores.archive.waiting import letters, until_archived, until_empty

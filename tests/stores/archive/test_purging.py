@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore, Purge
 from notify.batches import Batch
 from notify.batches.store import BatchStore, ReplayLetter
 from notify.core.outcomes import Reason
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore, Purge
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import NOW, dead, replayed
 

@@ -6,8 +6,8 @@ import pytest
 from sqlalchemy import Engine, event
 
 from notify import load_settings
-from notify.doctor import archive as doctor
 from notify.errors import StoreUnavailable
+from notify.maintenance.doctor import archive as doctor
 from tests.support.archive.dead_letters import dead
 from tests.support.cli.running import NOWHERE
 

@@ -10,13 +10,19 @@ from typing import Any
 import pytest
 from sqlalchemy import inspect
 
-from notify.archive import DeadLetterFilter, DeadLetterStore, Purge, RecordFilter, RecordStore
-from notify.archive.copying import copy_archive
 from notify.archiver import retention
 from notify.config import ArchiveSettings
+from notify.core.lifecycle.record import State
 from notify.core.outcomes import Reason
-from notify.core.record import State
 from notify.errors import InvalidInput
+from notify.stores.archive import (
+    DeadLetterFilter,
+    DeadLetterStore,
+    Purge,
+    RecordFilter,
+    RecordStore,
+)
+from notify.stores.archive.copying import copy_archive
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw
 from tests.support.archive.older_schemas import rebuild_as

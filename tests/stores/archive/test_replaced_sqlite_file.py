@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from notify.archive.database import Database
-from notify.archive.meta import raise_meta, read_meta
 from notify.errors import StoreUnavailable
+from notify.stores.archive.database import Database
+from notify.stores.archive.meta import raise_meta, read_meta
 from tests.support.deployment import new_archive
 
 

@@ -6,19 +6,19 @@ from datetime import UTC, datetime, timedelta
 
 from sqlalchemy import update
 
-from notify.archive.callbacks import (
+from notify.core.lifecycle.record import State
+from notify.maintenance.upgrade.leftovers import delete_orphans
+from notify.stores.archive.callbacks import (
     finish_callbacks,
     oldest_waiting_callbacks,
     published_callbacks,
     requeue_callbacks,
     waiting_callbacks,
 )
-from notify.archive.records import RecordStore
-from notify.archive.records.counter import advance_counter
-from notify.archive.records.results import update_results
-from notify.archive.schema import NOTIFICATIONS, RESULT_CALLBACKS
-from notify.core.record import State
-from notify.upgrade.leftovers import delete_orphans
+from notify.stores.archive.records import RecordStore
+from notify.stores.archive.records.counter import advance_counter
+from notify.stores.archive.records.results import update_results
+from notify.stores.archive.schema import NOTIFICATIONS, RESULT_CALLBACKS
 from tests.support.archive.records import sent
 
 

@@ -6,14 +6,18 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive import DeadLetterStore, RecordFilter, RecordStore
-from notify.archive.migrations import additions
-from notify.archive.records import results
-from notify.archive.records.broadcast_results import count_causes, count_results, runs_with_result
-from notify.archive.records.descendants import open_concerns
-from notify.archive.records.writing import delete_records
 from notify.core.deadletter import DeadLetter
-from notify.core.record import NotificationRecord, Result, State
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.stores.archive import DeadLetterStore, RecordFilter, RecordStore
+from notify.stores.archive.migrations import additions
+from notify.stores.archive.records import results
+from notify.stores.archive.records.broadcast_results import (
+    count_causes,
+    count_results,
+    runs_with_result,
+)
+from notify.stores.archive.records.descendants import open_concerns
+from notify.stores.archive.records.writing import delete_records
 
 NOW, DAY = datetime.now(UTC), 86400
 OF_NEWS = {"notify.broadcast": "news"}

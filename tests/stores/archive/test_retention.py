@@ -9,16 +9,16 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
-from notify.archive.actions import list_actions, note_action
-from notify.archive.database import Database
 from notify.archiver import retention
 from notify.archiver.mover import LARGEST_BATCH
 from notify.batches.batch import PAUSED, PUBLISHED, Batch
 from notify.batches.store import BatchStore, StoredRow
 from notify.config import ArchiveSettings, load_settings
 from notify.core.outcomes import Reason
-from notify.telemetry.jobs import Jobs
+from notify.runtime.telemetry.jobs import Jobs
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
+from notify.stores.archive.actions import list_actions, note_action
+from notify.stores.archive.database import Database
 from tests.support.archive.dead_letters import dead
 from tests.support.archive.records import sent
 from tests.support.configs import EMAIL, write
@@ -132,7 +132,7 @@ def test_a_batch_stays_until_it_has_ended_and_has_no_letter(store: DeadLetterSto
     batches.record_results([replace(batches.letters("replay")[0], result="sent")])
 
     def left(**values: str) -> set[str]:
-        with patch("notify.archive.history._PAGE", 2):
+        with patch("notify.stores.archive.history._PAGE", 2):
             retention.purge(store, ArchiveSettings.model_validate(values), NOW + 100 * DAY, never)
         return {each.name for each in batches.latest(10)}
 

@@ -6,11 +6,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify import Notification
-from notify.archive import DeadLetterStore
-from notify.archive.inbox import InboxStore
 from notify.core.deadletter import from_envelope
-from notify.core.inbox import InboxItem, NewItem
 from notify.core.message import Envelope
+from notify.core.workflows.inbox import InboxItem, NewItem
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.inbox import InboxStore
 
 START, KEY = datetime(2026, 1, 1, tzinfo=UTC), "a" * 32
 

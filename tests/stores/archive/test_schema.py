@@ -7,9 +7,9 @@ import pytest
 from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 
-from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
-from notify.archive.schema import METADATA
 from notify.errors import StoreUnavailable
+from notify.stores.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
+from notify.stores.archive.schema import METADATA
 from tests.support.archive.dead_letters import NOW
 
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.outcomes import Reason
 from notify.errors import NotFound
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw, sms
 
 

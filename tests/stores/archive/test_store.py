@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
 from notify.core.deadletter import DeadLetter, read
 from notify.core.outcomes import Reason
 from notify.errors import NotFound, StoreUnavailable
+from notify.stores.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
 from tests.stores.archive.strangers import bodies, headers
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import NOW, dead, raw

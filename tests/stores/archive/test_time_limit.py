@@ -2,9 +2,9 @@
 
 import pytest
 
-from notify.archive import DeadLetterStore
-from notify.archive.database import time_limit
 from notify.errors import QueryTimeout
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.database import time_limit
 
 COUNT = """
 WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE {})

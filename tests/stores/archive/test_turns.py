@@ -10,14 +10,14 @@ from itertools import count
 
 import pytest
 
-from notify.archive import RecordFilter, RecordStore
-from notify.archive.records import turns
-from notify.archive.records.turns import write_in_turns
-from notify.archive.records.usage import count_usage
-from notify.archive.records.writing import delete_records, save_records
-from notify.core.partitions import partition_of
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import NotificationRecord, State
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.storage.partitions import partition_of
+from notify.stores.archive import RecordFilter, RecordStore
+from notify.stores.archive.records import turns
+from notify.stores.archive.records.turns import write_in_turns
+from notify.stores.archive.records.usage import count_usage
+from notify.stores.archive.records.writing import delete_records, save_records
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.promise

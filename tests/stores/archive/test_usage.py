@@ -10,22 +10,22 @@ from itertools import permutations
 import pytest
 from sqlalchemy import event
 
-from notify.archive import DeadLetterStore, PrivacyStore, RecordStore
-from notify.archive.meta import raise_meta, read_meta
-from notify.archive.records import usage
-from notify.archive.records.turns import write_in_turns
-from notify.archive.records.usage_gaps import Gap, note_gaps, note_restore, read_gaps
-from notify.archive.records.writing import save_records
 from notify.archiver.retention import purge
 from notify.config import ArchiveSettings
-from notify.core.archive_meta import CHECKPOINT, LAST_RECORD
+from notify.core.fields.segments import count, number_of_segments
 from notify.core.labels import TENANT_LABEL
-from notify.core.months import Month
-from notify.core.partitions import partition_of
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import State
-from notify.core.segments import count, number_of_segments
-from notify.core.times import EPOCH, instant
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import State
+from notify.core.storage.archive_meta import CHECKPOINT, LAST_RECORD
+from notify.core.storage.partitions import partition_of
+from notify.core.time.months import Month
+from notify.core.time.times import EPOCH, instant
+from notify.stores.archive import DeadLetterStore, PrivacyStore, RecordStore
+from notify.stores.archive.meta import raise_meta, read_meta
+from notify.stores.archive.records import usage
+from notify.stores.archive.records.turns import write_in_turns
+from notify.stores.archive.records.usage_gaps import Gap, note_gaps, note_restore, read_gaps
+from notify.stores.archive.records.writing import save_records
 from tests.support.archive.dead_letters import NOW, dead
 from tests.support.archive.records import DAY, sent
 

@@ -1,8 +1,8 @@
 """Waiting for the archiver to store dead letters."""
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.deadletter import encode
 from notify.core.message import Message
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.stores.archive.rabbit import Rabbit
 from tests.support.archive.dead_letters import NOW, dead
 from tests.support.waiting import eventually

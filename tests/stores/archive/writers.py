@@ -6,7 +6,7 @@ import sys
 
 from sqlalchemy import Engine, event
 
-from notify.archive import DeadLetterStore
+from notify.stores.archive import DeadLetterStore
 from tests.support.archive.dead_letters import dead
 
 

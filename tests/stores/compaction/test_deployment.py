@@ -7,8 +7,8 @@ import pytest
 import requests
 
 from notify.archiver.compacting import compact_page
-from notify.redis_client.connection import Command
 from notify.stores import Stores
+from notify.stores.redis.connection import Command
 from tests.support.deployment import sms
 from tests.support.waiting import eventually
 

@@ -8,13 +8,13 @@ from hashlib import sha1
 import pytest
 import redis
 
+from notify.core.lifecycle.record import State
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.record import State
-from notify.ledger.admissions import Admissions, IdUse
-from notify.ledger.claims import Claimed, ClaimTerms, Conflict, Duplicate
-from notify.ledger.compaction import Archived
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger.admissions import Admissions, IdUse
+from notify.stores.ledger.claims import Claimed, ClaimTerms, Conflict, Duplicate
+from notify.stores.ledger.compaction import Archived
+from notify.stores.redis.connection import SharedRedis
 from tests.support.deployment import sms
 from tests.support.redis.ledger_driver import ID, RETENTION, for_id
 from tests.support.redis.ledger_fixtures import driver, raw  # noqa: F401

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from notify.core.record import State
-from notify.ledger import (
+from notify.core.lifecycle.record import State
+from notify.operations.cancelling.by_id import is_stopped
+from notify.stores.ledger import (
     Busy,
     Claim,
     Claimed,
@@ -20,7 +21,6 @@ from notify.ledger import (
     Stale,
     Unpublished,
 )
-from notify.operations.cancelling.by_id import is_stopped
 from tests.support.deployment import ROOT
 from tests.support.redis.ledger_driver import (
     DEAD,
@@ -256,9 +256,9 @@ def test_one_of_sixteen_threads_gets_the_claim(driver: LedgerDriver) -> None:
 CLAIMING = """
 import os, sys
 from datetime import UTC, datetime
-from notify.ledger import ClaimTerms
-from notify.ledger import Ledger
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger import ClaimTerms
+from notify.stores.ledger import Ledger
+from notify.stores.redis.connection import SharedRedis
 from notify.core.message import Envelope
 from notify import Notification
 

@@ -6,11 +6,11 @@ from uuid import uuid4
 
 import pytest
 
+from notify.core.directory.person import person_key
 from notify.core.notification import Notification
-from notify.core.person import person_key
-from notify.directory.people import PersonStore
-from notify.ledger.digests import DigestStore
-from notify.redis_client.connection import SharedRedis
+from notify.stores.directory.people import PersonStore
+from notify.stores.ledger.digests import DigestStore
+from notify.stores.redis.connection import SharedRedis
 
 pytestmark = pytest.mark.redis
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from notify.ledger import Claimed, Duplicate, NewGeneration, RecordSummary, Stale
+from notify.stores.ledger import Claimed, Duplicate, NewGeneration, RecordSummary, Stale
 from tests.support.redis.ledger_driver import ID, RETENTION, LedgerDriver
 
 pytestmark = pytest.mark.redis

@@ -10,11 +10,11 @@ import pytest
 
 from notify.config import LimitSettings
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Ledger
-from notify.ledger.claims import Busy
-from notify.ledger.stream import RecordStream
-from notify.limits import Granted, Limits, ProviderAccount
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger import Claimed, Ledger
+from notify.stores.ledger.claims import Busy
+from notify.stores.ledger.stream import RecordStream
+from notify.stores.limits import Granted, Limits, ProviderAccount
+from notify.stores.redis.connection import SharedRedis
 from tests.support import looping
 from tests.support.redis.ledger_driver import ID, LedgerDriver, for_id
 from tests.support.redis.ledger_values import cancellation

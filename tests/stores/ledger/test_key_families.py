@@ -9,44 +9,44 @@ import pytest
 
 from notify.config import BreakerSettings, LimitSettings, RedisSettings, load_settings
 from notify.config.limits import ThrottleSettings, Window
-from notify.core.accounts import StoredAccount
-from notify.core.broadcasts import FanOutProgress
-from notify.core.endpoints import StoredEndpoint
+from notify.core.directory.accounts import StoredAccount
+from notify.core.directory.endpoints import StoredEndpoint
+from notify.core.directory.replies import Reply
+from notify.core.directory.tenant import Tenant
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.core.message import Envelope
 from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason, TemporaryFailure
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.replies import Reply
-from notify.core.sequences import PlannedStep, SequencePlan
-from notify.core.tenant import Tenant
-from notify.directory.accounts import AccountStore
-from notify.directory.endpoints import EndpointStore
-from notify.directory.erasures import ErasedAddresses
-from notify.directory.people import PersonStore, PersonUpdate
-from notify.directory.suppressions import SuppressionList
-from notify.directory.tenant_search import TenantSearch
-from notify.directory.tenants import TenantStore
-from notify.directory.topics import TopicStore
-from notify.directory.wording import WordingStore
+from notify.core.workflows.broadcasts import FanOutProgress
+from notify.core.workflows.sequences import PlannedStep, SequencePlan
 from notify.errors import InvalidInput, NotFound
-from notify.ledger import Ledger
-from notify.ledger.admissions import Admissions, IdUse
-from notify.ledger.digests import DigestStore
-from notify.ledger.fan_outs import FanOuts
-from notify.ledger.places import Place, Stage
-from notify.ledger.runs import FixedStep, Runs, RunState
-from notify.ledger.stream import RecordStream
-from notify.limits import CapWindow, Limits, ProviderAccount, Sample
-from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
-from notify.stores.archivers import ArchiverNote, ArchiverNotes
 from notify.stores.backups import BackupTime
 from notify.stores.batch_contents import BatchContents
+from notify.stores.directory.accounts import AccountStore
+from notify.stores.directory.endpoints import EndpointStore
+from notify.stores.directory.erasures import ErasedAddresses
+from notify.stores.directory.people import PersonStore, PersonUpdate
+from notify.stores.directory.suppressions import SuppressionList
+from notify.stores.directory.tenant_search import TenantSearch
+from notify.stores.directory.tenants import TenantStore
+from notify.stores.directory.topics import TopicStore
+from notify.stores.directory.wording import WordingStore
 from notify.stores.exporter_polls import ExporterPolls
 from notify.stores.inbox_deletions import InboxDeletions
 from notify.stores.key_uses import KeyUses
-from notify.stores.process_notes import ProcessNotes
-from notify.stores.queue_losses import QueueLossNotes
+from notify.stores.ledger import Ledger
+from notify.stores.ledger.admissions import Admissions, IdUse
+from notify.stores.ledger.digests import DigestStore
+from notify.stores.ledger.fan_outs import FanOuts
+from notify.stores.ledger.places import Place, Stage
+from notify.stores.ledger.runs import FixedStep, Runs, RunState
+from notify.stores.ledger.stream import RecordStream
+from notify.stores.limits import CapWindow, Limits, ProviderAccount, Sample
+from notify.stores.losses.archivers import ArchiverNote, ArchiverNotes
+from notify.stores.losses.queue_losses import QueueLossNotes
+from notify.stores.redis.connection import SharedRedis
+from notify.stores.redis.process_notes import ProcessNotes
 from notify.stores.retry_copies import RetryCopies
 from notify.stores.sequences import SequencePlans
 from notify.stores.sessions import FormResult, Sessions
@@ -219,7 +219,7 @@ def fill_every_family(stores, driver):
     stores.limits.throttle("sms", sms().recipient, "d1", OWNER, throttle)
     stores.limits.count_in([CapWindow("NG", frozenset(), 600, 1)], OWNER, unless="none")
     stores.ledger.throttled.note(Envelope(notification=sms(id=OWNER), first_queued=now), now, 600)
-    with patch("notify.ledger.throttled.MAX_WAITS", 1):
+    with patch("notify.stores.ledger.throttled.MAX_WAITS", 1):
         for id in ("noted", "one-too-many"):
             waiting = Envelope(notification=sms(id=id, recipient="+491700000001"))
             stores.ledger.throttled.note_wait(waiting, now, 600)

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from notify.core.outcomes import Accepted
-from notify.ledger import Claimed, Ledger, Stale, Unpublished
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger import Claimed, Ledger, Stale, Unpublished
+from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.ledger_driver import (
     DEAD,
     DELAY,

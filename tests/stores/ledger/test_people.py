@@ -7,12 +7,18 @@ from uuid import uuid4
 
 import pytest
 
-from notify.core.changes import fold
-from notify.core.person import MAX_DEVICES, Person, Preference, RegisteredDevice, person_key
-from notify.directory.changes import ChangeLog
-from notify.directory.people import PersonStore, PersonUpdate
-from notify.recipients import hash_recipient
-from notify.redis_client.connection import SharedRedis
+from notify.core.directory.changes import fold
+from notify.core.directory.person import (
+    MAX_DEVICES,
+    Person,
+    Preference,
+    RegisteredDevice,
+    person_key,
+)
+from notify.formats.recipients import hash_recipient
+from notify.stores.directory.changes import ChangeLog
+from notify.stores.directory.people import PersonStore, PersonUpdate
+from notify.stores.redis.connection import SharedRedis
 
 pytestmark = pytest.mark.redis
 

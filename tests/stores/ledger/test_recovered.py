@@ -2,8 +2,8 @@
 
 import pytest
 
-from notify.core.record import State
-from notify.ledger.recovery import FinalState
+from notify.core.lifecycle.record import State
+from notify.stores.ledger.recovery import FinalState
 from tests.support.archive.records import sent
 from tests.support.redis.ledger_driver import ID, RETENTION
 

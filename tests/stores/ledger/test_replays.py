@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.ledger import Claimed, Duplicate, Stale
+from notify.stores.ledger import Claimed, Duplicate, Stale
 from tests.support.redis.ledger_driver import ID, RETENTION, LedgerDriver
 
 pytestmark = pytest.mark.redis

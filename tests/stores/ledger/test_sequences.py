@@ -11,8 +11,8 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
-from notify.ledger import Claimed, Duplicate, Ledger, LedgerEntry, Stale, Unpublished
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger import Claimed, Duplicate, Ledger, LedgerEntry, Stale, Unpublished
+from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.ledger_driver import ID, STEPS, LedgerDriver
 
 pytestmark = [pytest.mark.redis, pytest.mark.quick]

@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from notify.ledger import Ledger
-from notify.ledger.stream import RecordStream
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger import Ledger
+from notify.stores.ledger.stream import RecordStream
+from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.ledger_driver import ID, LedgerDriver
 
 pytestmark = pytest.mark.redis

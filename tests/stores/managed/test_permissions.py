@@ -13,11 +13,11 @@ import pytest
 import requests
 
 from notify import Client, load_settings
-from notify.broker.management import Management
-from notify.broker.topology import DEAD, Policy
 from notify.config import BrokerSettings
 from notify.errors import ManagementUnavailable
 from notify.local.application import replies_urls
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import DEAD, Policy
 from notify.testing.sandbox import Answer
 from tests.support.deployment import ROOT, Deployment, sms
 from tests.support.waiting import eventually

@@ -8,10 +8,10 @@ import pytest
 import requests
 
 from notify import Schedules, load_settings
-from notify.drills.failover import ManagedRedis
 from notify.errors import ConfigError, LedgerUnavailable
 from notify.local.servers import programs
 from notify.stores import Stores
+from notify_drills.failover import ManagedRedis
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually
 

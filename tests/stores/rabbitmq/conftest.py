@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from notify.broker import Publisher
 from notify.config import BrokerSettings
+from notify.stores.broker import Publisher
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.topology import Rabbit
 from tests.support.rabbitmq.vhosts import Vhost

@@ -6,7 +6,7 @@ from notify.__main__ import run
 
 if __name__ == "__main__":
     with (
-        patch("notify.core.lifetimes.LIFETIME", 0.5),
+        patch("notify.core.time.lifetimes.LIFETIME", 0.5),
         patch("notify.worker.watchdog.RECONNECT_AFTER", 3.0),
     ):
         run()

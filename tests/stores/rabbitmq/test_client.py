@@ -5,10 +5,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.broker.topology import work_queue
 from notify.client import Client
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification, Unconfirmed, Unroutable
+from notify.stores.broker.topology import work_queue
 from tests.support.deployment import Deployment, sms
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.proxy import Proxy

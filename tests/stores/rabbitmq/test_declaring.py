@@ -11,12 +11,12 @@ from urllib.parse import quote, urlsplit
 import pytest
 import requests
 
-from notify.broker import declare
-from notify.broker.management import Management
-from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, ManagementUnavailable, TopologyMismatch
 from notify.local.servers import PrivateServers, Servers
+from notify.stores.broker import declare
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import DEAD
 from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.node import alarm
 from tests.support.rabbitmq.proxy import Proxy

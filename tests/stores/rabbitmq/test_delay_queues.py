@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from notify.broker import Outgoing, Publisher
-from notify.broker.management import Management
-from notify.broker.topology import DEAD, delay_queue, work_queue
 from notify.config import BrokerSettings
 from notify.core.notification import Notification
 from notify.local.servers import Servers
+from notify.stores.broker import Outgoing, Publisher
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import DEAD, delay_queue, work_queue
 from tests.support.deployment import sms
 from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.topology import Rabbit, outgoing

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from notify.broker import Publisher
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable
+from notify.stores.broker import Publisher
 from tests.support.deployment import sms
 from tests.support.providers.peers import make_certificate, server_side
 from tests.support.rabbitmq.topology import Rabbit, message, outgoing

@@ -5,8 +5,8 @@ from functools import partial
 
 import pytest
 
-from notify.broker.grouping import GroupPublisher
 from notify.errors import Unconfirmed, Unroutable
+from notify.stores.broker.grouping import GroupPublisher
 from tests.support.looping import results, start
 from tests.support.rabbitmq.topology import message
 from tests.support.waiting import eventually

@@ -6,9 +6,9 @@ from threading import Thread
 
 import pytest
 
-from notify.broker.management import Management
 from notify.config import BrokerSettings
 from notify.errors import ManagementUnavailable
+from notify.stores.broker.management import Management
 
 
 @contextmanager

@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from notify.broker import Outgoing, Publisher
-from notify.broker.publisher import AtHand
 from notify.core.message import Message
 from notify.errors import QueueFull, Unroutable
+from notify.stores.broker import Outgoing, Publisher
+from notify.stores.broker.publisher import AtHand
 from tests.support.deployment import sms
 from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.proxy import Proxy

@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from notify.broker import Publisher
 from notify.errors import BrokerUnavailable, Unconfirmed
+from notify.stores.broker import Publisher
 from tests.support.deployment import sms
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.topology import Rabbit, message, outgoing

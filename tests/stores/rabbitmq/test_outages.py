@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
-from notify.broker import Publisher
 from notify.config import BrokerSettings
 from notify.errors import BrokerBlocked, BrokerUnavailable, NotifyError, Unconfirmed
 from notify.local.servers import PrivateServers
+from notify.stores.broker import Publisher
 from tests.support.deployment import sms
 from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.node import alarm, restart

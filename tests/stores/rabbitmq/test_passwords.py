@@ -11,12 +11,12 @@ import pytest
 import redis
 import requests
 
-from notify.broker import reach
-from notify.broker.management import Management
 from notify.config import Settings
-from notify.ledger import Ledger
 from notify.local.servers import Servers
-from notify.redis_client.connection import SharedRedis
+from notify.stores.broker import reach
+from notify.stores.broker.management import Management
+from notify.stores.ledger import Ledger
+from notify.stores.redis.connection import SharedRedis
 from tests.support.configs import load, problems
 from tests.support.rabbitmq.vhosts import Vhost
 

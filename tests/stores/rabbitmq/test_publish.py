@@ -15,11 +15,11 @@ import amqp
 import pytest
 from pika import BasicProperties, data, spec
 
-from notify.broker import Outgoing, Publisher
 from notify.config import BrokerSettings
 from notify.core.message import Message
 from notify.errors import BrokerUnavailable, QueueFull, Unconfirmed, Unroutable
-from notify.telemetry.metrics import ProcessMetrics
+from notify.runtime.telemetry.metrics import ProcessMetrics
+from notify.stores.broker import Outgoing, Publisher
 from tests.support.deployment import sms
 from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.proxy import Proxy

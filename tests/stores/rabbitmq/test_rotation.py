@@ -8,18 +8,18 @@ import pytest
 import requests
 
 from notify.archiver import consumer
-from notify.broker import Outgoing, Publisher, QueueDepth
-from notify.broker.management import Management
-from notify.broker.queues import reach
-from notify.broker.topology import direct_to_queue, work_queue
 from notify.client import Client
 from notify.config import BrokerSettings, Settings
 from notify.config.secrets import with_passwords
-from notify.core import lifetimes
 from notify.core.message import Envelope, encode
+from notify.core.time import lifetimes
 from notify.errors import BrokerUntrusted, ManagementUnavailable
 from notify.stores import provision
-from notify.worker.app import make_app
+from notify.stores.broker import Outgoing, Publisher, QueueDepth
+from notify.stores.broker.celery_app import make_app
+from notify.stores.broker.management import Management
+from notify.stores.broker.queues import reach
+from notify.stores.broker.topology import direct_to_queue, work_queue
 from tests.support.deployment import Process, sms
 from tests.support.mounts import Mount
 from tests.support.rabbitmq.proxy import Proxy

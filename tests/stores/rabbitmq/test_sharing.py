@@ -10,10 +10,10 @@ from functools import partial
 
 import pytest
 
-from notify.broker import Publisher
 from notify.core.notification import Notification
 from notify.errors import BrokerBlocked, NotifyError, QueueFull, Unconfirmed, Unroutable
 from notify.local.servers import PrivateServers
+from notify.stores.broker import Publisher
 from tests.support.deployment import ROOT, sms
 from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.node import alarm
@@ -222,7 +222,7 @@ def test_all_outlast_a_short_alarm(
 
 FORKING = """
 import os, sys
-from notify.broker import Publisher
+from notify.stores.broker import Publisher
 from notify.config import BrokerSettings
 from tests.support.rabbitmq.topology import message
 from tests.support.deployment import sms
@@ -260,7 +260,7 @@ def test_parent_and_child_of_a_fork_share_no_connection(rabbit: Rabbit, proxy: P
 
 ENDING = """
 import os, signal, sys, threading
-from notify.broker import Publisher
+from notify.stores.broker import Publisher
 from notify.config import BrokerSettings
 from tests.support.rabbitmq.topology import message
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import pytest
 
-from notify.broker import Outgoing, Publisher, PublishResult
+from notify.stores.broker import Outgoing, Publisher, PublishResult
 from tests.support.deployment import sms
 from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.proxy import Proxy
@@ -124,6 +124,6 @@ def test_confirms_that_came_while_the_source_was_slow_are_not_awaited_again(
 
     with pytest.MonkeyPatch.context() as patch:
         # The thread wakes up after all confirms have come, also on a busy machine.
-        patch.setattr("notify.broker.publisher._LINGER", 0.4)
+        patch.setattr("notify.stores.broker.publisher._LINGER", 0.4)
         assert errors(publisher.publish_many(items())) == [None] * 65
     check_budget(time.monotonic() - ended, 1)

@@ -4,12 +4,12 @@ from itertools import permutations
 
 import pytest
 
-from notify.broker import topology
-from notify.broker.topology import Binding, Exchange, Queue
 from notify.config import Settings
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
-from notify.worker.app import make_app
+from notify.stores.broker import topology
+from notify.stores.broker.celery_app import make_app
+from notify.stores.broker.topology import Binding, Exchange, Queue
 
 PAIRS = [("sms", "urgent"), ("sms", "normal")]
 ALL_PAIRS = [(channel, priority) for channel in CHANNELS for priority in PRIORITIES]

@@ -9,12 +9,12 @@ import certifi
 import pytest
 
 from notify.archiver.consumer import connect as archiver_connects
-from notify.broker import Publisher, QueueDepth, consumers, reach
-from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
-from notify.doctor.rabbitmq import certificate_errors
 from notify.errors import BrokerUnavailable, BrokerUntrusted
 from notify.local.servers import Servers
+from notify.maintenance.doctor.rabbitmq import certificate_errors
+from notify.stores.broker import Publisher, QueueDepth, consumers, reach
+from notify.stores.broker.topology import DEAD
 from tests.support.rabbitmq.tls_clients import WAYS, archive, settings, try_it
 from tests.support.rabbitmq.tls_fronts import Fronts
 from tests.support.rabbitmq.topology import QUEUE, Rabbit, message

@@ -4,7 +4,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 
-from notify.broker.topology import delay_queue
+from notify.stores.broker.topology import delay_queue
 from tests.support.rabbitmq import vhost_pool
 from tests.support.rabbitmq.topology import QUEUE, Rabbit, message
 from tests.support.rabbitmq.vhosts import management_session

@@ -4,8 +4,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from notify.broker import QueueDepth
 from notify.config import BrokerSettings, Settings
+from notify.stores.broker import QueueDepth
 from tests.support.deployment import Deployment
 
 

@@ -10,9 +10,9 @@ from itertools import pairwise
 
 import pytest
 
-from notify.broker.topology import work_queue
 from notify.client import Client
 from notify.errors import BrokerUnavailable, NotifyError, QueueDown, QueueFull, Unconfirmed
+from notify.stores.broker.topology import work_queue
 from notify.testing.sandbox import Answer, Received
 from tests.stores.rabbitmq_cluster.cluster import SIZE, Cluster
 from tests.stores.rabbitmq_cluster.deployment import ClusterDeployment

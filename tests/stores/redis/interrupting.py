@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from notify.redis_client.connection import Command, SharedRedis
+from notify.stores.redis.connection import Command, SharedRedis
 from tests.support.waiting import eventually
 
 

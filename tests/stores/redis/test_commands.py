@@ -9,8 +9,8 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Busy, Claimed, ClaimTerms, Ledger
-from notify.redis_client.connection import Command, Script, SharedRedis
+from notify.stores.ledger import Busy, Claimed, ClaimTerms, Ledger
+from notify.stores.redis.connection import Command, Script, SharedRedis
 from tests.support.redis.ledger_driver import DEAD, ID, RETENTION, LedgerDriver, attempt_record
 from tests.support.redis.relay import Relay
 

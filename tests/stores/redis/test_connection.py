@@ -20,7 +20,7 @@ import redis
 
 from notify.errors import LedgerUnavailable
 from notify.local.servers import PrivateServers
-from notify.redis_client.connection import Command, Script, SharedRedis, open_redis, translated
+from notify.stores.redis.connection import Command, Script, SharedRedis, open_redis, translated
 from tests.stores.redis.interrupting import check_interrupted, run
 from tests.support.plugins.budgets import check_budget
 from tests.support.providers.peers import Peer, make_certificate, reading, server_side
@@ -182,8 +182,8 @@ def test_a_server_that_is_not_there() -> None:
 
 _FORKING = """
 import os, sys, threading
-from notify.redis_client.connection import Command
-from notify.redis_client.connection import SharedRedis
+from notify.stores.redis.connection import Command
+from notify.stores.redis.connection import SharedRedis
 shared = SharedRedis(sys.argv[1], 5.0)
 def run(*words):
     command = Command(*words)

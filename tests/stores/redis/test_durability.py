@@ -6,8 +6,8 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.redis_client import durability
-from notify.redis_client.connection import SharedRedis
+from notify.stores.redis import durability
+from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.replicas import server
 
 pytestmark = pytest.mark.redis

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from notify.config import Settings
-from notify.doctor import redis_server
-from notify.doctor.checks import Severity
-from notify.ledger import Ledger
-from notify.redis_client.connection import SharedRedis
-from notify.redis_client.durability import wait_for_fsync
+from notify.maintenance.doctor import redis_server
+from notify.maintenance.doctor.checks import Severity
 from notify.stores import Stores
+from notify.stores.ledger import Ledger
+from notify.stores.redis.connection import SharedRedis
+from notify.stores.redis.durability import wait_for_fsync
 from tests.support.deployment import Deployment, sms
 from tests.support.redis.relay import Relay
 from tests.support.redis.replicas import Server, server

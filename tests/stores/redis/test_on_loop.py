@@ -6,8 +6,8 @@ from functools import partial
 import pytest
 
 from notify.errors import LedgerUnavailable
-from notify.loop import Flag
-from notify.redis_client.connection import Command, Replication, Script, SharedRedis
+from notify.runtime.loop import Flag
+from notify.stores.redis.connection import Command, Replication, Script, SharedRedis
 from tests.support import looping
 from tests.support.redis.relay import Relay
 from tests.support.redis.replicas import primary, replica_of, start  # noqa: F401

@@ -12,9 +12,9 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Ledger
 from notify.local.servers import PrivateServers
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger import Claimed, Ledger
+from notify.stores.redis.connection import SharedRedis
 from tests.support.plugins.budgets import check_budget
 from tests.support.redis.ledger_driver import ID, LedgerDriver
 from tests.support.waiting import eventually

@@ -10,9 +10,9 @@ import pytest
 
 from notify.config import RedisSettings, load_settings
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Ledger
-from notify.redis_client.connection import Replication, SharedRedis
 from notify.schedules.store import Schedules
+from notify.stores.ledger import Claimed, Ledger
+from notify.stores.redis.connection import Replication, SharedRedis
 from tests.support import provision
 from tests.support.deployment import sms
 from tests.support.redis.ledger_driver import ID, LedgerDriver

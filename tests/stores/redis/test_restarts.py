@@ -11,12 +11,20 @@ import redis
 from notify.config import RedisSettings
 from notify.core.message import Envelope
 from notify.core.outcomes import Accepted
-from notify.drills.shards import PrivateCluster
 from notify.errors import LedgerUnavailable
-from notify.ledger import Busy, Claimed, ClaimTerms, Ledger, NewGeneration, NextStep, Unpublished
-from notify.ledger.second_tries import SecondTry
-from notify.redis_client import cluster
-from notify.redis_client.connection import Command
+from notify.stores.ledger import (
+    Busy,
+    Claimed,
+    ClaimTerms,
+    Ledger,
+    NewGeneration,
+    NextStep,
+    Unpublished,
+)
+from notify.stores.ledger.second_tries import SecondTry
+from notify.stores.redis import cluster
+from notify.stores.redis.connection import Command
+from notify_drills.shards import PrivateCluster
 from tests.support.deployment import sms
 from tests.support.redis.ledger_driver import DEAD, DELAY, RETENTION
 from tests.support.redis.power_failures import last_fsync
@@ -311,7 +319,7 @@ def test_a_server_that_never_calls_fsync_does_not_stop_the_workers(site, monkeyp
         policy = server.config_get("appendfsync")["appendfsync"]
         server.config_set("appendfsync", "no")
         monkeypatch.setattr(redis.Redis, "execute_command", without_fsync)
-        monkeypatch.setattr("notify.redis_client.durability._TIMEOUT", 0.1)
+        monkeypatch.setattr("notify.stores.redis.durability._TIMEOUT", 0.1)
         try:
             assert isinstance(claim(site.worker(), queued()), Claimed)
         finally:

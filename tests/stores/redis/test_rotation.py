@@ -10,12 +10,12 @@ import redis
 from notify.config import RedisSettings, Settings
 from notify.config.secrets import with_passwords
 from notify.config.types import read_cluster_url, read_sentinel_url
-from notify.core import lifetimes
+from notify.core.time import lifetimes
 from notify.errors import LedgerUnavailable
 from notify.local.servers.ports import choose
-from notify.redis_client.cluster import Cluster
-from notify.redis_client.connection import Command, SharedRedis, open_redis
 from notify.stores.inbox_changes import InboxChanges
+from notify.stores.redis.cluster import Cluster
+from notify.stores.redis.connection import Command, SharedRedis, open_redis
 from tests.support.mounts import Mount
 from tests.support.providers.peers import make_certificate
 from tests.support.redis.replicas import primary, replica_of, start

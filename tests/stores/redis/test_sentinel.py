@@ -9,13 +9,13 @@ import pytest
 
 from notify.config import RedisSettings, Settings
 from notify.core.message import Envelope
-from notify.directory.suppressions import SuppressionList
-from notify.doctor import redis_server
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, ClaimTerms, Ledger
-from notify.limits import Limits
-from notify.redis_client.connection import SharedRedis, open_redis
+from notify.maintenance.doctor import redis_server
 from notify.schedules.store import Schedules
+from notify.stores.directory.suppressions import SuppressionList
+from notify.stores.ledger import Claimed, ClaimTerms, Ledger
+from notify.stores.limits import Limits
+from notify.stores.redis.connection import SharedRedis, open_redis
 from tests.stores.redis.interrupting import check_interrupted, run
 from tests.support.deployment import sms
 from tests.support.providers.peers import make_certificate

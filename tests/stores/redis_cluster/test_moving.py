@@ -7,14 +7,14 @@ from itertools import count
 import pytest
 
 from notify.archiver.mover import move_waiting
-from notify.core.broadcasts import FanOutProgress
+from notify.core.workflows.broadcasts import FanOutProgress
 from notify.errors import LedgerUnavailable, ShardUnavailable
-from notify.ledger import Claimed, Duplicate, moving, partitions
-from notify.ledger.compaction import Archived
-from notify.ledger.moving import CLUSTER, HOME, MOVING, LedgerMove
-from notify.ledger.runs import FixedStep, RunState
 from notify.operations import ledger_move
 from notify.operations.ledger_move import prepare_move
+from notify.stores.ledger import Claimed, Duplicate, moving, partitions
+from notify.stores.ledger.compaction import Archived
+from notify.stores.ledger.moving import CLUSTER, HOME, MOVING, LedgerMove
+from notify.stores.ledger.runs import FixedStep, RunState
 from tests.stores.redis_cluster.shards import for_id, id_in, shard_down
 from tests.support.redis.ledger_driver import RETENTION
 from tests.support.redis.ledger_values import admission

@@ -13,20 +13,20 @@ from redis.crc import key_slot
 from notify.archiver.mover import move_batch, move_waiting
 from notify.archiver.settling import ReceiptArchive
 from notify.config import RedisSettings
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import NotificationRecord, State
-from notify.directory.cancellations import cancellation_subject
-from notify.doctor import shards
-from notify.doctor.checks import Severity
-from notify.drills.shards import PrivateCluster
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, ShardUnavailable
-from notify.exporter.process import Sampler
-from notify.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
-from notify.ledger.admissions import IdUse
-from notify.ledger.claims import OnHold
-from notify.ledger.partitions import TAGS
-from notify.redis_client.cluster import Cluster
-from notify.telemetry.metrics import ArchiverMetrics, ExporterMetrics
+from notify.maintenance.doctor import shards
+from notify.maintenance.doctor.checks import Severity
+from notify.maintenance.exporter.process import Sampler
+from notify.runtime.telemetry.metrics import ArchiverMetrics, ExporterMetrics
+from notify.stores.directory.cancellations import cancellation_subject
+from notify.stores.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
+from notify.stores.ledger.admissions import IdUse
+from notify.stores.ledger.claims import OnHold
+from notify.stores.ledger.partitions import TAGS
+from notify.stores.redis.cluster import Cluster
+from notify_drills.shards import PrivateCluster
 from tests.stores.redis_cluster.shards import for_id, id_in, shard_down
 from tests.support import looping
 from tests.support.monitoring.counting import Broker, shown

@@ -4,15 +4,15 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archive.meta import read_meta
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
-from notify.ledger import Duplicate, moving, partitions
-from notify.ledger.moving import CLUSTER, HOME
+from notify.maintenance.recovery.steps import restore_redis
 from notify.operations.ledger_move import prepare_move
-from notify.recovery.steps import restore_redis
-from notify.redis_client.connection import Command
-from notify.stores.loss_check import compare_with_archive
+from notify.stores.archive.meta import read_meta
+from notify.stores.ledger import Duplicate, moving, partitions
+from notify.stores.ledger.moving import CLUSTER, HOME
+from notify.stores.losses.loss_check import compare_with_archive
+from notify.stores.redis.connection import Command
 from tests.stores.redis_cluster.shards import for_id, id_in, shard_down
 
 pytestmark = [pytest.mark.redis, pytest.mark.promise, pytest.mark.xdist_group("shards")]

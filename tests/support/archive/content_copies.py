@@ -5,11 +5,11 @@ from datetime import UTC, datetime, timedelta
 from email.message import EmailMessage
 
 from notify.config.content import ContentSettings
-from notify.core.kept_content import decode_kept
+from notify.core.lifecycle.kept_content import decode_kept
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.delivery.content import ContentKeeper
-from notify.telemetry.metrics import WorkerMetrics
+from notify.runtime.telemetry.metrics import WorkerMetrics
 
 EVERYTHING = ContentSettings(keep="1d", untemplated=True)
 

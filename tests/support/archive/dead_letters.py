@@ -5,14 +5,14 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
-from notify.archive import DeadLetterStore
 from notify.batches import Batch
 from notify.batches.store import SENT, BatchStore
 from notify.core.deadletter import DeadLetter, from_envelope, read
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, Reason
-from notify.ledger import Claimed, ClaimTerms, Ledger
+from notify.stores.archive import DeadLetterStore
+from notify.stores.ledger import Claimed, ClaimTerms, Ledger
 
 NOW = datetime(2026, 3, 1, 12, 0, 0, 123456, tzinfo=UTC)
 ATTEMPT = {

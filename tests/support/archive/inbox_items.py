@@ -2,8 +2,8 @@
 
 from datetime import UTC, datetime, timedelta
 
-from notify.core.inbox import InboxItem, NewItem
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
+from notify.core.workflows.inbox import InboxItem, NewItem
 from notify.stores import Stores
 
 NOW = datetime.now(UTC)

@@ -3,7 +3,7 @@
 import sqlalchemy as sa
 from alembic import op
 
-from notify.archive.migrations import NEWEST
+from notify.stores.archive.migrations import NEWEST
 
 revision = str(NEWEST)
 down_revision = str(NEWEST - 1)

@@ -2,8 +2,8 @@
 
 from sqlalchemy import MetaData, func, insert, select, update
 
-from notify.archive import migrations
-from notify.archive.database import Database
+from notify.stores.archive import migrations
+from notify.stores.archive.database import Database
 
 
 def rebuild_as(archive: Database, schema: int) -> None:

@@ -20,9 +20,9 @@ from uuid import uuid4
 
 import psycopg
 
-from notify.archive import DeadLetterStore
 from notify.local.servers import ports
 from notify.local.servers.process import GuardedProcess
+from notify.stores.archive import DeadLetterStore
 from tests.support.waiting import eventually
 
 USER, PASSWORD = "notify", "hunter2 /@:%ß"

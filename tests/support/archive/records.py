@@ -4,8 +4,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from notify.core.record import NotificationRecord, State
-from notify.recipients import hash_recipient
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.formats.recipients import hash_recipient
 from tests.support.archive.dead_letters import NOW
 
 ADA, BOB = "+4915112345678", "+4915187654321"

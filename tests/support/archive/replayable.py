@@ -7,7 +7,7 @@ from notify.core.deadletter import DeadLetter, from_envelope
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, Reason
-from notify.ledger import Claimed, ClaimTerms, HistoryEntry, NextStep
+from notify.stores.ledger import Claimed, ClaimTerms, HistoryEntry, NextStep
 from tests.support.deployment import Deployment, sms
 
 RETENTION = 3600.0

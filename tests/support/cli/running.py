@@ -9,9 +9,9 @@ import click
 import pytest
 
 from notify import cli
-from notify.directory.suppressions import SuppressionList
 from notify.errors import NotifyError
-from notify.redis_client.connection import SharedRedis
+from notify.stores.directory.suppressions import SuppressionList
+from notify.stores.redis.connection import SharedRedis
 from tests.support.configs import EMAIL, WEBHOOK, write
 from tests.support.deployment import Deployment
 

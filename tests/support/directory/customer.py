@@ -4,11 +4,11 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from notify import People, Topics
+from notify.core.directory.person import person_key
 from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.labels import IN_REPLY_TO_LABEL, REPLY_FROM_LABEL
-from notify.core.local_time import FIRST_ZONE
-from notify.core.person import person_key
-from notify.recipients import hash_recipient
+from notify.core.time.local_time import FIRST_ZONE
+from notify.formats.recipients import hash_recipient
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Schedules
 from tests.support.directory.erasing import record

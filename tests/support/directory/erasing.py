@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 import pytest
 
 from notify import People
-from notify.core.record import NotificationRecord, State
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.formats.recipients import hash_recipient, mask
 from notify.operations.privacy.subject import parse_person
-from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
 
 NUMBER, EMAIL, DEVICE = "+4915112345678", "ada@example.com", "android:ada-0123456789abcdef"

@@ -2,7 +2,7 @@
 
 from sqlalchemy import select
 
-from notify.archive.schema import METADATA
+from notify.stores.archive.schema import METADATA
 
 
 def contents(stores):

@@ -2,10 +2,10 @@
 
 import json
 
-from notify.core.changes import person_subject
-from notify.core.person import person_key
-from notify.directory.changes import CHANGE_FUNCTIONS, log_key
-from notify.redis_client.commands import Script
+from notify.core.directory.changes import person_subject
+from notify.core.directory.person import person_key
+from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key
+from notify.stores.redis.commands import Script
 
 _SET = Script(
     CHANGE_FUNCTIONS + "change(KEYS[1], KEYS[2], 'set', 'old', cjson.decode(ARGV[1]), {})"

@@ -8,17 +8,17 @@ from typing import Any
 
 import pytest
 
-from notify.broker import Outgoing, Publisher, PublishResult
-from notify.broker.topology import DEAD
 from notify.core import deadletter
 from notify.core.notification import Notification
 from notify.errors import NotifyError
+from notify.runtime.telemetry.metrics import BeatMetrics
+from notify.runtime.telemetry.systemd import Reporter
 from notify.schedules.beat.dispatch import Dispatcher
 from notify.schedules.beat.scheduler import Scheduler, beat_app
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
-from notify.telemetry.metrics import BeatMetrics
-from notify.telemetry.systemd import Reporter
+from notify.stores.broker import Outgoing, Publisher, PublishResult
+from notify.stores.broker.topology import DEAD
 
 PHONE = "+491701234567"
 HOUR = timedelta(hours=1)

@@ -9,7 +9,7 @@ import pytest
 import xlwt
 
 from notify.errors import InvalidInput
-from notify.tables import Columns, Table, cell_text, plain_name
+from notify.formats.tables import Columns, Table, cell_text, plain_name
 
 NAMES = ("recipient", "text", "amount")
 PHONE = "+491701234567"

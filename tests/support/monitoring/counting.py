@@ -7,7 +7,7 @@ from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from notify.errors import ManagementUnavailable
-from notify.telemetry.metrics import ProcessMetrics
+from notify.runtime.telemetry.metrics import ProcessMetrics
 from tests.support.monitoring.scrapes import Sample
 
 

@@ -7,14 +7,14 @@ a new interpreter, and where budgets are enforced. Elsewhere, such a proof would
 
 import pytest
 
-from notify.archive.erasing import _SCRYPT_COST
+from notify.stores.archive.erasing import _SCRYPT_COST
 from tests.support.plugins.budgets import ENFORCED
 
 _REAL, _CHEAP = _SCRYPT_COST["n"], 16
 _WITH_REAL_COST = (
     "tests/compat/",
-    "tests/operations/containers/",
-    "tests/operations/systemd/",
+    "tests/ops/containers/",
+    "tests/ops/systemd/",
     "tests/tools/",
 )
 

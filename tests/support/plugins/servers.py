@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.drills.shards import PrivateCluster
 from notify.errors import Unavailable
 from notify.local.servers import PrivateServers, Servers, programs, servers_from_environment
+from notify_drills.shards import PrivateCluster
 from tests.support.plugins.scheduling import needs_private_broker
 
 # Several nodes share the machine: each gets one scheduler, which is not bound to a processor.

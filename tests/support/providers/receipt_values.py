@@ -5,8 +5,8 @@ from datetime import timedelta
 from typing import Any
 
 from notify.core.deadletter import DeadLetter
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.core.outcomes import Reason
-from notify.core.receipts import DeliveryReceipt, ReceiptState
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, sms
 
 

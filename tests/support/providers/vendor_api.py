@@ -13,7 +13,7 @@ from typing import Any
 from notify.config import AttachmentSettings
 from notify.config.profiles import shipped
 from notify.config.receipts import ReceiptAddress
-from notify.core.attachments import Attachment
+from notify.core.fields.attachments import Attachment
 from notify.core.notification import Notification
 from notify.providers import build_provider
 from notify.providers.http.answers import lookup, read_body

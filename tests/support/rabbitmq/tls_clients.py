@@ -3,11 +3,11 @@
 from contextlib import closing
 
 from notify.archiver.consumer import connect as archiver_connects
-from notify.broker import Publisher, consumers, declare, reach
-from notify.broker.management import Management
-from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
-from notify.worker.kombu_internals import VerifiedConnection
+from notify.stores.broker import Publisher, consumers, declare, reach
+from notify.stores.broker.kombu_internals import VerifiedConnection
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import DEAD
 from tests.support.rabbitmq.topology import QUEUE, Rabbit, message
 
 

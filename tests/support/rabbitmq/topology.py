@@ -7,11 +7,11 @@ from typing import Any
 
 import amqp
 
-from notify.broker import Outgoing, declare
-from notify.broker.topology import EXCHANGE, Topology, build, work_queue
 from notify.config import BrokerSettings
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
+from notify.stores.broker import Outgoing, declare
+from notify.stores.broker.topology import EXCHANGE, Topology, build, work_queue
 from tests.support.deployment import sms
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.waiting import eventually

@@ -9,8 +9,8 @@ from typing import Any
 import amqp
 import requests
 
-from notify.broker.topology import Topology
 from notify.local.servers import Servers
+from notify.stores.broker.topology import Topology
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.vhosts import Vhost, management_session, new_vhost
 

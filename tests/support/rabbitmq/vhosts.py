@@ -8,10 +8,10 @@ from uuid import uuid4
 
 import requests
 
-from notify.broker import declare, topology
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable
 from notify.local.servers import PrivateServers, Servers
+from notify.stores.broker import declare, topology
 from tests.support.waiting import eventually
 
 _TIMEOUT = 60

@@ -2,7 +2,7 @@
 
 import shutil
 
-from notify.drills.shards import PrivateCluster
+from notify_drills.shards import PrivateCluster
 
 
 def replica_of(cluster: PrivateCluster, partition: int) -> str:

@@ -9,7 +9,15 @@ import redis
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted, Reason
-from notify.ledger import Claim, Claimed, ClaimTerms, HistoryEntry, Ledger, NewGeneration, NextStep
+from notify.stores.ledger import (
+    Claim,
+    Claimed,
+    ClaimTerms,
+    HistoryEntry,
+    Ledger,
+    NewGeneration,
+    NextStep,
+)
 from tests.support.deployment import sms
 
 ID = "order-7"

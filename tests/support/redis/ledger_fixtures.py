@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 import redis
 
-from notify.ledger import Ledger
+from notify.stores.ledger import Ledger
 from tests.support.redis.ledger_driver import LedgerDriver
 from tests.support.redis.on_cluster import ClusterView
 

@@ -2,8 +2,8 @@
 
 from datetime import UTC, datetime
 
-from notify.ledger import Cancellation
-from notify.ledger.admissions import Admission
+from notify.stores.ledger import Cancellation
+from notify.stores.ledger.admissions import Admission
 
 
 def admission(id, content_hash="d1"):

@@ -9,9 +9,9 @@ from functools import partial
 import pytest
 import redis
 
-from notify.ledger.partitions import Partitions
-from notify.redis_client.cluster import ClusteredRedis
-from notify.redis_client.connection import SharedRedis
+from notify.stores.ledger.partitions import Partitions
+from notify.stores.redis.cluster import ClusteredRedis
+from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.ledger_driver import ID
 
 _OF_PARTITION = re.compile(r"([^:]+):(n:(.*)|marker|records)")

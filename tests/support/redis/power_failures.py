@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from notify.redis_client.connection import open_redis
+from notify.stores.redis.connection import open_redis
 from tests.support.waiting import eventually
 
 

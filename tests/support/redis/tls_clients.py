@@ -5,8 +5,8 @@ from contextlib import closing
 from redbeat.schedulers import get_redis
 
 from notify.config import RedisSettings, Settings
-from notify.redis_client.connection import open_redis
 from notify.schedules.beat.scheduler import beat_app
+from notify.stores.redis.connection import open_redis
 
 
 def by_the_client(url: str) -> None:

@@ -7,7 +7,7 @@ from uuid import uuid4
 from standardwebhooks import Webhook, WebhookVerificationError
 
 from notify import Endpoints, Tenants
-from notify.core.endpoints import new_secret
+from notify.core.directory.endpoints import new_secret
 from tests.support.deployment import PROVIDERS
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import people_site

@@ -8,9 +8,9 @@ import shutil
 from contextlib import contextmanager
 from itertools import count
 
+from notify.core.directory.person import person_key
 from notify.core.family import ancestor_ids, run_id
 from notify.core.kinds import Kind
-from notify.core.person import person_key
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.workflows.families_site import families_site

@@ -6,8 +6,8 @@ from itertools import count
 from uuid import uuid4
 
 from notify import Client, People, load_settings
-from notify.redis_client.connection import Command
 from notify.stores import Stores
+from notify.stores.redis.connection import Command
 from notify.testing.sandbox import Sandbox
 from tests.support.deployment import PROVIDERS, Deployment
 from tests.support.link_settings import links_environ

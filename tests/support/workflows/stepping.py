@@ -11,19 +11,19 @@ from datetime import UTC, datetime, timedelta
 from unittest.mock import patch
 
 from notify import Client, Schedules
-from notify.archive.records.results import update_results
 from notify.archiver.changes import ChangeKeeper
 from notify.archiver.inbox import InboxArchive
 from notify.archiver.mover import move_waiting
 from notify.archiver.withdrawals import Withdrawals
-from notify.broker.publisher import PublishResult
-from notify.broker.topology import DEAD, INBOX
 from notify.core import deadletter
-from notify.core.inbox import decode_item
 from notify.core.message import decode
+from notify.core.workflows.inbox import decode_item
 from notify.delivery.health_reports import HealthReports
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import Stores
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.stores.archive.records.results import update_results
+from notify.stores.broker.publisher import PublishResult
+from notify.stores.broker.topology import DEAD, INBOX
 from notify.worker.assembly import PipelineFactory
 
 CHANNELS = ("person", "sms", "email", "inbox", "webhook")

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from notify import Schedules, Tenants, Topics, run_batch
 from notify.batches.engine import Options
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
 from notify.intake.broadcasts import addressed_to
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from unittest.mock import patch
 
 from notify.core import deadletter
-from notify.core.clock import SITE_CLOCK
+from notify.core.time.clock import SITE_CLOCK
 from tests.support.workflows import stepping
 
 WORKFLOWS = {

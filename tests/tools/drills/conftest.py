@@ -2,9 +2,9 @@
 
 import pytest
 
-from notify.drills import site
 from notify.local import demo
 from notify.local.servers import Servers
+from notify_drills import site
 from tests.support.rabbitmq.vhosts import Vhost
 
 

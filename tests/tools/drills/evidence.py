@@ -1,7 +1,7 @@
 """What a drill has observed, to test its account with."""
 
-from notify.drills.account import Arrival, Evidence, OpenLetter
-from notify.drills.plan import Fault, FaultKind
+from notify_drills.account import Arrival, Evidence, OpenLetter
+from notify_drills.plan import Fault, FaultKind
 
 DELAY = 0.4
 QUEUES = {

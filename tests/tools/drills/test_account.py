@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from notify.drills.account import (
+from notify_drills.account import (
     LATE_LOG,
     SETTLING,
     TRANSIT,
@@ -16,7 +16,7 @@ from notify.drills.account import (
     recoveries,
     take_account,
 )
-from notify.drills.plan import Fault, FaultKind
+from notify_drills.plan import Fault, FaultKind
 from tests.tools.drills.evidence import DELAY, GOOD, QUEUES, arrival_of, fault, letter
 
 # An earlier fault that excuses one SMS of each worker, and has no request in flight.

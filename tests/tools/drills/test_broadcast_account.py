@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 from standardwebhooks import Webhook
 
-from notify.core.endpoints import new_secret
-from notify.drills.broadcast_run import take_broadcast_account
-from notify.drills.events import DrillEndpoint, take_event_account
-from notify.drills.people_account import PeopleEvidence
+from notify.core.directory.endpoints import new_secret
+from notify_drills.broadcast_run import take_broadcast_account
+from notify_drills.events import DrillEndpoint, take_event_account
+from notify_drills.people_account import PeopleEvidence
 
 RIGHT = ("b:p1:email", "ada@example.com")
 

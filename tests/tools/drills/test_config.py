@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from notify.config import load_settings
-from notify.drills.plan import DRILLS, LONGEST_OUTAGE
-from notify.drills.site import UNKNOWN, to_toml, write_config
+from notify_drills.plan import DRILLS, LONGEST_OUTAGE
+from notify_drills.site import UNKNOWN, to_toml, write_config
 
 ENVIRON = {"NOTIFY_SANDBOX_HTTP": "http://127.0.0.1:1", "NOTIFY_SANDBOX_SMTP_PORT": "2"}
 

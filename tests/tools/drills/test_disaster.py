@@ -5,27 +5,27 @@ from functools import partial
 
 import pytest
 
-from notify.drills.disaster.account import (
+from notify.errors import UsageError
+from notify.testing.sandbox import Received
+from notify_drills.disaster.account import (
     KEPT,
     REMOVED,
     RoundEvidence,
     take_round_account,
     take_second_account,
 )
-from notify.drills.disaster.mistakes import OperatorStep, draw_mistakes
-from notify.drills.disaster.runbook import DrillOperator
-from notify.drills.disaster.sequences import (
+from notify_drills.disaster.mistakes import OperatorStep, draw_mistakes
+from notify_drills.disaster.runbook import DrillOperator
+from notify_drills.disaster.sequences import (
     TOMORROW,
     SequenceCase,
     SequenceEvidence,
     StartsAt,
     take_sequence_account,
 )
-from notify.drills.disaster.traffic import Case, Fate, Phase, WaitsIn, disaster_cases
-from notify.drills.excuses import UNSEEN
-from notify.drills.plan import Loss
-from notify.errors import UsageError
-from notify.testing.sandbox import Received
+from notify_drills.disaster.traffic import Case, Fate, Phase, WaitsIn, disaster_cases
+from notify_drills.excuses import UNSEEN
+from notify_drills.plan import Loss
 from tests.tools.drills.command import invoke_drill
 from tests.tools.drills.running import drill, on_own_servers, run
 

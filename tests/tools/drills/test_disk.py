@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
-from notify.drills.disk import SmallDisk, limit_pages
 from notify.errors import StoreUnavailable
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
+from notify_drills.disk import SmallDisk, limit_pages
 from tests.support.archive.dead_letters import dead
 
 

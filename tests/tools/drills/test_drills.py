@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.drills.people_traffic import RunCase
-from notify.drills.plan import FaultKind
 from notify.errors import UsageError
+from notify_drills.people_traffic import RunCase
+from notify_drills.plan import FaultKind
 from tests.tools.drills.command import invoke_drill
 from tests.tools.drills.running import drill, on_own_servers, run
 

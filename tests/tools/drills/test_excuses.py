@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from notify.drills.account import take_account
-from notify.drills.excuses import UNEXCUSED, UNSEEN, MissingMessage, check_excuses
-from notify.drills.plan import FaultKind
-from notify.drills.report import account_dict, wrong_ids
+from notify_drills.account import take_account
+from notify_drills.excuses import UNEXCUSED, UNSEEN, MissingMessage, check_excuses
+from notify_drills.plan import FaultKind
+from notify_drills.report import account_dict, wrong_ids
 from tests.tools.drills.evidence import GOOD, arrival_of, fault, letter
 
 WORKER = "sms-normal"

@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from notify.drills.faults import DrillGateways
-from notify.drills.traffic import PlannedFate, TrafficItem
 from notify.testing.sandbox import read_record
+from notify_drills.faults import DrillGateways
+from notify_drills.traffic import PlannedFate, TrafficItem
 from tests.support.ports import is_listening
 from tests.support.waiting import eventually
 
@@ -28,7 +28,7 @@ SPARE_RECORD = "received-spare.jsonl"
 
 @pytest.fixture(autouse=True)
 def answers_without_delay(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("notify.drills.faults.delays", lambda _seed: repeat(0.0))
+    monkeypatch.setattr("notify_drills.faults.delays", lambda _seed: repeat(0.0))
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 import ast
 from pathlib import Path
 
-from notify.drills.plan import DRILLS
+from notify_drills.plan import DRILLS
 from tests.support.manual import guarantees
 from tests.tools.drills.running import drill
 

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import DeadLetterStore
-from notify.archive.records.writing import lock_records
 from notify.errors import StoreUnavailable
 from notify.local.processes import notify
 from notify.local.servers.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS, ClusterPrograms
 from notify.local.servers.network import PrivateNetwork
 from notify.local.servers.private import lock_directory
 from notify.local.servers.process import ServerProcess
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.records.writing import lock_records
 from tests.support.waiting import eventually
 
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from notify.drills.account import Arrival
-from notify.drills.plan import DrillPlan, Fault, FaultKind
-from notify.drills.report import latencies_of_others, p99
-from notify.drills.traffic import MISBEHAVIOURS, traffic
+from notify_drills.account import Arrival
+from notify_drills.plan import DrillPlan, Fault, FaultKind
+from notify_drills.report import latencies_of_others, p99
+from notify_drills.traffic import MISBEHAVIOURS, traffic
 from tests.tools.drills.running import run
 
 

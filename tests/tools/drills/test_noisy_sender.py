@@ -7,17 +7,17 @@ from types import SimpleNamespace
 import pytest
 
 from notify.config import load_settings
-from notify.drills.noisy_sender.account import PhaseEvidence, take_phase_account
-from notify.drills.noisy_sender.scenario import (
+from notify_drills.noisy_sender.account import PhaseEvidence, take_phase_account
+from notify_drills.noisy_sender.scenario import (
     NOISY_FILES,
     SENDER_RATE,
     at_provider,
     phases,
     quiet_traffic,
 )
-from notify.drills.noisy_sender.vendor_queue import departures
-from notify.drills.plan import DRILLS
-from notify.drills.site import write_config
+from notify_drills.noisy_sender.vendor_queue import departures
+from notify_drills.plan import DRILLS
+from notify_drills.site import write_config
 from tests.support.plugins.budgets import check_budget
 from tests.tools.drills.command import invoke_drill
 from tests.tools.drills.running import drill

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from notify.archive import DeadLetterStore
-from notify.drills.account import RecordAccount, take_account
-from notify.drills.plan import DRILLS, DrillPlan
-from notify.drills.replay import ReplayReport, expected
-from notify.drills.report import DrillResult
-from notify.drills.traffic import traffic
 from notify.errors import UsageError
+from notify.stores.archive import DeadLetterStore
+from notify_drills.account import RecordAccount, take_account
+from notify_drills.plan import DRILLS, DrillPlan
+from notify_drills.replay import ReplayReport, expected
+from notify_drills.report import DrillResult
+from notify_drills.traffic import traffic
 from tests.support.archive.dead_letters import dead
 from tests.tools.drills.command import invoke_drill
 from tests.tools.drills.evidence import GOOD as EVIDENCE

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from notify.core.record import State
-from notify.drills.account import OpenLetter
-from notify.drills.excuses import UNEXCUSED
-from notify.drills.people_account import PeopleEvidence, take_people_account
-from notify.drills.people_traffic import RunCase, people_traffic
-from notify.drills.plan import DrillPlan, Fault, FaultKind
+from notify.core.lifecycle.record import State
 from notify.testing.sandbox import Received
+from notify_drills.account import OpenLetter
+from notify_drills.excuses import UNEXCUSED
+from notify_drills.people_account import PeopleEvidence, take_people_account
+from notify_drills.people_traffic import RunCase, people_traffic
+from notify_drills.plan import DrillPlan, Fault, FaultKind
 
 RUNS = people_traffic(DrillPlan(name="people", count=70, every=1, rate=1, seed=1, run="r"))
 RUN = {run.run_case: run for run in RUNS}

@@ -6,8 +6,8 @@ from itertools import islice
 import pytest
 
 from notify.config import load_settings
-from notify.drills.plan import DRILLS, RATE, DrillPlan, FaultKind
-from notify.drills.traffic import LONGEST_DELAY, delays, traffic
+from notify_drills.plan import DRILLS, RATE, DrillPlan, FaultKind
+from notify_drills.traffic import LONGEST_DELAY, delays, traffic
 
 
 def plan(name: str = "mixed", **changes: object) -> DrillPlan:

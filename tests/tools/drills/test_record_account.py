@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import State
-from notify.drills.account import take_record_account
-from notify.drills.plan import FaultKind
-from notify.drills.receipts import take_receipt_account
-from notify.drills.traffic import ReceiptCase
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import State
 from notify.testing.sandbox import PostedReceipt
+from notify_drills.account import take_record_account
+from notify_drills.plan import FaultKind
+from notify_drills.receipts import take_receipt_account
+from notify_drills.traffic import ReceiptCase
 from tests.tools.drills.evidence import GOOD, fault
 
 ALL_BUT_MAIL = [*((id, State.SENT) for id in ("text", "other", "hook")), ("gone", State.FAILED)]

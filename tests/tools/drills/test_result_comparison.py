@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.drills.result_comparison import (
+from notify_drills.result_comparison import (
     MISCOUNTED,
     NOT_REACHED,
     REACHED,

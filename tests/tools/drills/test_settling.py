@@ -1,6 +1,6 @@
 """When a drill ends."""
 
-from notify.drills.settling import DrillProgress, QuietTimer
+from notify_drills.settling import DrillProgress, QuietTimer
 
 DONE = DrillProgress(count=10, published=10, sent=9, archived=1, arrivals=11, left=0)
 

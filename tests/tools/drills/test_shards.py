@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from notify.drills.account import Arrival
-from notify.drills.stopping import Stop, sent_after_stop
 from notify.local.processes import notify
+from notify_drills.account import Arrival
+from notify_drills.stopping import Stop, sent_after_stop
 from tests.tools.drills.running import drill, on_own_servers, run
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from notify.drills.account import Arrival, DrillAccount, Evidence, OpenLetter, take_account
-from notify.drills.plan import Fault, FaultKind
-from notify.drills.report import account_dict, account_lines, wrong_ids
+from notify_drills.account import Arrival, DrillAccount, Evidence, OpenLetter, take_account
+from notify_drills.plan import Fault, FaultKind
+from notify_drills.report import account_dict, account_lines, wrong_ids
 
 # Somebody hung up on everyone at the first gateway, and it was away for four seconds.
 CLOSED = Fault(kind=FaultKind.GATEWAY_CLOSED, at=100.0, struck=100.1, until=104.0)

@@ -5,12 +5,13 @@ from types import SimpleNamespace
 import pytest
 
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
-from notify.core.record import State
-from notify.core.runs import EVENT, HistoryKind
-from notify.drills.people_account import PeopleEvidence
-from notify.drills.people_traffic import RunCase
-from notify.drills.plan import Fault, FaultKind
-from notify.drills.status_account import (
+from notify.core.lifecycle.record import State
+from notify.core.workflows.runs import EVENT, HistoryKind
+from notify.lookup.story import Story
+from notify_drills.people_account import PeopleEvidence
+from notify_drills.people_traffic import RunCase
+from notify_drills.plan import Fault, FaultKind
+from notify_drills.status_account import (
     HIDING,
     NOT_RECEIVED,
     NOT_STOPPED,
@@ -18,8 +19,7 @@ from notify.drills.status_account import (
     ObservedFamily,
     take_status_account,
 )
-from notify.drills.status_evidence import observe_members
-from notify.lookup.story import Story
+from notify_drills.status_evidence import observe_members
 
 PARENT, RUN, EMAIL = "b", "b:p1", "b:p1:email"
 REDIS_KILL = Fault(kind=FaultKind.REDIS_KILL, at=100, struck=100, until=101)

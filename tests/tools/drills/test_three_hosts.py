@@ -12,11 +12,11 @@ import pytest
 
 from notify.cli import main
 from notify.config import load_settings
-from notify.drills.account import Arrival, Evidence, host_recoveries, take_account
-from notify.drills.plan import Fault, FaultKind
-from notify.drills.site import THREE_HOSTS
 from notify.local.servers import cluster, programs
 from notify.local.servers.network import PrivateNetwork
+from notify_drills.account import Arrival, Evidence, host_recoveries, take_account
+from notify_drills.plan import Fault, FaultKind
+from notify_drills.site import THREE_HOSTS
 from tests.support.manual import MANUAL, ROOT, text_of
 
 KILL = Fault(kind=FaultKind.HOST_KILL, host="notify-1", at=0, struck=0, returned=40, until=80)

@@ -8,9 +8,9 @@ import pytest
 
 ROOT = Path(__file__).parents[3]
 PYTHON_GENERATORS = [
-    "python ops/reference/openapi_document.py",
-    "python ops/reference/build.py",
-    "python ops/grafana/build.py",
+    "python ops/dev/reference/openapi_document.py",
+    "python ops/dev/reference/build.py",
+    "python ops/dev/dashboards.py",
 ]
 TYPES = ".venv/client-js/node_modules/.bin/openapi-typescript"
 
@@ -47,7 +47,7 @@ def test_without_npm_the_others_run_and_nothing_is_installed(checkout: Path) -> 
     assert "npm is missing" in errors
 
 
-@pytest.mark.parametrize("failing", ["", "ops/reference/build.py"])
+@pytest.mark.parametrize("failing", ["", "ops/dev/reference/build.py"])
 def test_a_failing_generator_stops_no_other(checkout: Path, failing: str) -> None:
     add_stand_in(checkout / "bin/npm")
     code, errors, calls = generate(checkout, FAILING=failing)

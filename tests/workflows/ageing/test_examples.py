@@ -7,8 +7,8 @@ import pytest
 
 from notify import Notification
 from notify.client import InternalClient
+from notify.core.directory.person import person_key
 from notify.core.kinds import Kind
-from notify.core.person import person_key
 from notify.schedules.beat.firing import Firing
 from notify.schedules.failed.recording import record_failures
 from notify.schedules.planning import Backlog

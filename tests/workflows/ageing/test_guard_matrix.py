@@ -11,11 +11,11 @@ import pytest
 
 from notify import Notification
 from notify.archiver.callbacks import CallbackRelay
-from notify.core.guard_retention import GUARDS, Guard, Retentions
 from notify.core.kinds import PARENT_KINDS, Kind
+from notify.core.lifecycle.guard_retention import GUARDS, Guard, Retentions
 from notify.delivery.heartbeats import deliver_heartbeat
-from notify.exporter.heartbeat import heartbeat
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.maintenance.exporter.heartbeat import heartbeat
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.testing.sandbox import Answer
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise, pytest.mark.one_redis]

@@ -7,9 +7,9 @@ from itertools import product
 import pytest
 
 from notify import Notification
-from notify.ledger.cancellations import AcceptedAs, Cancellation
 from notify.operations.api_keys import create_key
 from notify.schedules.schedule import notification
+from notify.stores.ledger.cancellations import AcceptedAs, Cancellation
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise]
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from notify.core.endpoints import new_secret
+from notify.core.directory.endpoints import new_secret
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import Customer, endpoints_site, verifies

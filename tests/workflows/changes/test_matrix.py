@@ -11,7 +11,7 @@ from typing import NamedTuple
 import pytest
 
 from notify import Inbox, Tenants, Topics
-from notify.core.replies import Reply
+from notify.core.directory.replies import Reply
 from tests.support.waiting import eventually
 from tests.support.workflows import waiting_places
 from tests.support.workflows.people_site import CATEGORIES, people_site

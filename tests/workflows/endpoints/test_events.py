@@ -8,7 +8,7 @@ import pytest
 import requests
 
 from notify import Notification
-from notify.core.endpoints import MAX_EVENT_BYTES
+from notify.core.directory.endpoints import MAX_EVENT_BYTES
 from notify.core.placeholders import address_of
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.core.exact_json import compact_json
+from notify.core.text.exact_json import compact_json
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually

@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 import pytest
 
 from notify import ConfigError, Endpoints, InvalidNotification, Tenants, errors, load_settings
-from notify.archive.actions import list_actions
 from notify.config.load import WEBHOOK_SANDBOX
-from notify.core.endpoints import MAX_ENDPOINTS, ROTATION, new_secret
-from notify.doctor import endpoints as doctor
-from notify.doctor.checks import Severity
+from notify.core.directory.endpoints import MAX_ENDPOINTS, ROTATION, new_secret
+from notify.maintenance.doctor import endpoints as doctor
+from notify.maintenance.doctor.checks import Severity
+from notify.stores.archive.actions import list_actions
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
 from tests.support.workflows.endpoints_site import verifies

@@ -9,14 +9,14 @@ import pytest
 from notify_client import Client, InvalidRequest
 
 from notify import Endpoints, load_settings
-from notify.core.endpoints import MISSED_WINDOW, TEST_EVENT
+from notify.core.directory.endpoints import MISSED_WINDOW, TEST_EVENT
 from notify.core.message import Envelope
 from notify.core.placeholders import address_of
-from notify.directory.suppressions import SuppressionList
 from notify.errors import InvalidNotification
 from notify.operations.api_keys import create_key
 from notify.operations.tenants.endpoint_resending import example_delivery
 from notify.stores import retry_copies
+from notify.stores.directory.suppressions import SuppressionList
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import endpoints_site, verifies

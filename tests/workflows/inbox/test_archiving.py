@@ -9,11 +9,11 @@ import pytest
 from notify import Inbox, Settings
 from notify.archiver.inbox import InboxArchive
 from notify.archiver.retention import purge
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.local.servers.ports import choose
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import Stores
-from notify.telemetry.metrics import ArchiverMetrics
 from tests.support.archive.inbox_items import ids, new_item
 from tests.support.deployment import new_archive
 

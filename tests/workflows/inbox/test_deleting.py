@@ -9,9 +9,9 @@ import pytest
 import requests
 from notify_client.testing import FakeClient
 
-from notify.broker import Publisher
-from notify.broker.topology import INBOX
-from notify.core.inbox import encode_item
+from notify.core.workflows.inbox import encode_item
+from notify.stores.broker import Publisher
+from notify.stores.broker.topology import INBOX
 from tests.support.archive.inbox_items import fill, ids, new_item
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem

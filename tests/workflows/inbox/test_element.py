@@ -11,7 +11,7 @@ import requests
 from playwright.sync_api import expect
 
 from notify import Notification
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.stores import Stores
 from notify.testing.sandbox.push import example_device
 from notify.web.api.browser_scripts import SCRIPTS

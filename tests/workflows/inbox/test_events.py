@@ -14,7 +14,7 @@ import redis
 import requests
 
 from notify import Inbox, Notification, load_settings
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.local.servers.ports import choose
 from notify.web import inbox_streams
 from notify.web.api.app import build_api

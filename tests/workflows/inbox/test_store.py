@@ -7,11 +7,11 @@ from datetime import timedelta
 import pytest
 from sqlalchemy import event
 
-from notify.archive.copying import copy_archive
-from notify.archive.inbox import InboxStore
-from notify.core.inbox import InboxPart
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
+from notify.core.workflows.inbox import InboxPart
 from notify.errors import InvalidInput
+from notify.stores.archive.copying import copy_archive
+from notify.stores.archive.inbox import InboxStore
 from tests.support.archive.inbox_items import NOW, ids, new_item
 
 ADA, BO = person_key("ada"), person_key("bo")

@@ -10,15 +10,15 @@ import requests
 from notify_client.testing import FakeClient
 
 from notify import Client, Notification
-from notify.broker import Publisher
-from notify.broker.management import Management
-from notify.broker.topology import INBOX
-from notify.core.inbox import encode_item
+from notify.core.directory.person import person_key
 from notify.core.message import Message
-from notify.core.person import person_key
+from notify.core.workflows.inbox import encode_item
 from notify.errors import InvalidInput
-from notify.exporter.process import Sampler
-from notify.telemetry.metrics import ExporterMetrics
+from notify.maintenance.exporter.process import Sampler
+from notify.runtime.telemetry.metrics import ExporterMetrics
+from notify.stores.broker import Publisher
+from notify.stores.broker.management import Management
+from notify.stores.broker.topology import INBOX
 from tests.support.archive.inbox_items import fill, ids, new_item
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from notify import InvalidNotification, Notification, load_settings
-from notify.broker import topology
-from notify.core.inbox import decode_item, encode_item
+from notify.core.workflows.inbox import decode_item, encode_item
 from notify.errors import MessageError
 from notify.stores import provision
+from notify.stores.broker import topology
 from tests.support.archive.inbox_items import new_item
 
 

@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from notify.config.receipts import ReceiptScope
-from notify.loop import on_loop
+from notify.runtime.loop import on_loop
 from notify.stores import Stores
 from notify.templates import Template
 from notify.testing.sandbox import SandboxClient

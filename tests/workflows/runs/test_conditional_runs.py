@@ -10,10 +10,10 @@ import requests
 from notify_client import Client, InvalidRequest
 
 from notify import Tenants
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
-from notify.directory.restore.watch import RestoreWatch
 from notify.schedules.schedule import notification
+from notify.stores.directory.loss_watch import RestoreWatch
 from notify.workflows.preview import preview_run
 from notify.workflows.router import Router
 from tests.support.workflows.families_site import families_site

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.errors import LedgerUnavailable
 from notify.local.servers import PrivateServers
 from tests.support.waiting import eventually

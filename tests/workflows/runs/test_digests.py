@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from notify import InvalidNotification, Notification
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application
 from tests.support.workflows.digests import listed, send_item, until_all_listed, write_digest

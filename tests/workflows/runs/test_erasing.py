@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from tests.support.directory.store_contents import everything
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import Someone, people_site, sms_then_email

@@ -6,15 +6,15 @@ import pytest
 from sqlalchemy import select
 
 from notify import Tenants
-from notify.archive.schema import ACTIVITY, NOTIFICATIONS
 from notify.core.kinds import PARENT_KINDS, Kind
-from notify.core.status import Ending, StatusEvidence, may_have_arrived
+from notify.core.lifecycle.status import Ending, StatusEvidence, may_have_arrived
 from notify.delivery.results import Requeue
-from notify.ledger.claims import Claimed, ClaimTerms
-from notify.ledger.runs import Runs
 from notify.lookup.status import look_up
-from notify.redis_client.connection import Command
-from notify.upgrade.interrupted import correct_interrupted
+from notify.maintenance.upgrade.interrupted import correct_interrupted
+from notify.stores.archive.schema import ACTIVITY, NOTIFICATIONS
+from notify.stores.ledger.claims import Claimed, ClaimTerms
+from notify.stores.ledger.runs import Runs
+from notify.stores.redis.connection import Command
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.stepping import stepped_notify
 
@@ -77,7 +77,7 @@ def test_it_fails_and_the_person_is_missed(notify, kind, deaths, release):
     if release == "this":
         request, victim = interrupt(notify, kind, deaths)
     else:
-        with patch("notify.core.status.PARENT_KINDS", ()):
+        with patch("notify.core.lifecycle.status.PARENT_KINDS", ()):
             request, victim = interrupt(notify, kind, deaths)
         assert stored(notify, victim)[0] == "unknown"
 

@@ -7,12 +7,12 @@ import pytest
 
 from notify import Inbox
 from notify.archiver.settling import ReceiptArchive
-from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.delivery.fallbacks import needless_fallback
 from notify.errors import LedgerUnavailable
-from notify.ledger.runs import Runs
 from notify.lookup.status import look_up
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
+from notify.stores.ledger.runs import Runs
 from notify.testing.sandbox import Answer
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.stepping import stepped_notify

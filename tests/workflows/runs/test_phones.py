@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 
 from notify import Notification
-from notify.core.replies import Reply
+from notify.core.directory.replies import Reply
 from tests.support.deployment import ROOT
 from tests.support.workflows import stepping
 from tests.support.workflows.people_site import Someone, events, people_site

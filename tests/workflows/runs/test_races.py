@@ -11,7 +11,7 @@ from notify import Notification
 from notify.core.family import message_ids
 from notify.core.message import Envelope
 from notify.core.outcomes import Routed, Waiting
-from notify.ledger.claims import ClaimTerms
+from notify.stores.ledger.claims import ClaimTerms
 from notify.testing.sandbox import Answer
 from notify.worker.assembly import PipelineFactory
 from notify.workflows.router import Router

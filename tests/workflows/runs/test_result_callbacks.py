@@ -5,9 +5,9 @@ import json
 import pytest
 from sqlalchemy import delete
 
-from notify.archive.schema import NOTIFICATIONS
+from notify.maintenance.upgrade.leftovers import delete_orphans
+from notify.stores.archive.schema import NOTIFICATIONS
 from notify.testing.sandbox import Answer
-from notify.upgrade.leftovers import delete_orphans
 from notify.web.api.callback_schema import ResultChangeBody
 from tests.support.waiting import eventually
 from tests.support.workflows.families_site import families_site

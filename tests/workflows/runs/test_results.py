@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 import pytest
 
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.ledger import HistoryEntry
-from notify.ledger.runs import FixedStep
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.lookup import broadcast_counts
 from notify.lookup.broadcasts import broadcast_status
+from notify.stores.ledger import HistoryEntry
+from notify.stores.ledger.runs import FixedStep
 from notify.testing.sandbox import Answer
 from notify.workflows import fan_out
 from tests.support.web.api_client import Application, problem

@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from notify.core.history import Cause, HistoryEvent
+from notify.core.lifecycle.record import State
 from notify.core.outcomes import (
     DEFAULT_RETRY_DELAYS,
     PermanentFailure,
@@ -17,8 +17,8 @@ from notify.core.outcomes import (
     Waiting,
     delay_within,
 )
-from notify.core.record import State
-from notify.ledger.runs import FixedStep, RunState
+from notify.core.workflows.history import Cause, HistoryEvent
+from notify.stores.ledger.runs import FixedStep, RunState
 from notify.templates.workflow import Workflow
 from notify.workflows.routing import Ask, Reach, Send, Situation, route
 

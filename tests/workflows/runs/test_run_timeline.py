@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from notify.core.family import message_ids
-from notify.core.record import State
+from notify.core.lifecycle.record import State
 from notify.lookup.run_timeline import run_timeline
 from notify.lookup.story import Story
 

@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from notify_client import Client as LightClient
 
+from notify.core.directory.person import person_key
 from notify.core.family import message_ids
-from notify.core.person import person_key
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application

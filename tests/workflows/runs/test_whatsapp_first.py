@@ -11,8 +11,8 @@ import pytest
 import requests
 
 from notify import Notification
+from notify.formats.recipients import hash_recipient
 from notify.local.application import enter_urls, replies_urls
-from notify.recipients import hash_recipient
 from notify.testing.sandbox import Answer
 from tests.support.deployment import PROVIDERS, ROOT
 from tests.support.plugins.budgets import check_budget

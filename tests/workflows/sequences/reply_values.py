@@ -2,8 +2,8 @@
 
 from uuid import uuid4
 
-from notify.core.replies import ReplyText
-from notify.recipients import hash_recipient
+from notify.core.directory.replies import ReplyText
+from notify.formats.recipients import hash_recipient
 
 
 def reply_text(text, *, at, sender="+491701234567", **fields):

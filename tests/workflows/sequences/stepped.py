@@ -4,9 +4,9 @@ import json
 from contextlib import closing, contextmanager
 from unittest.mock import patch
 
-from notify.ledger import Ledger
+from notify.runtime.telemetry.metrics import BeatMetrics
 from notify.schedules.beat.dispatch import Dispatcher
-from notify.telemetry.metrics import BeatMetrics
+from notify.stores.ledger import Ledger
 from tests.support.workflows.weeks import weeks_of
 
 

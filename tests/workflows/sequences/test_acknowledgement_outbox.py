@@ -6,13 +6,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive import DeadLetterStore
-from notify.archive.acknowledgements import insert_acknowledgements, purge_acknowledgements
-from notify.archive.callbacks import finish_callbacks, published_callbacks, waiting_callbacks
-from notify.archive.changes import last_change, save_changes
-from notify.archive.schema import CALLBACKS
-from notify.core.changes import SEQUENCES, Change, ChangeMode
-from notify.core.sequences import PlannedStep, SequenceEnding, SequencePlan, sequence_key
+from notify.core.directory.changes import SEQUENCES, Change, ChangeMode
+from notify.core.workflows.sequences import PlannedStep, SequenceEnding, SequencePlan, sequence_key
+from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.acknowledgements import insert_acknowledgements, purge_acknowledgements
+from notify.stores.archive.callbacks import finish_callbacks, published_callbacks, waiting_callbacks
+from notify.stores.archive.changes import last_change, save_changes
+from notify.stores.archive.schema import CALLBACKS
 
 NOW = datetime(2027, 3, 1, 9, tzinfo=UTC)
 

@@ -12,9 +12,9 @@ from pydantic import SecretStr
 from starlette.testclient import TestClient
 
 from notify.config.links import LinkSettings
-from notify.core.clock import site_now
-from notify.core.person import person_key
-from notify.redis_client.connection import Command
+from notify.core.directory.person import person_key
+from notify.core.time.clock import site_now
+from notify.stores.redis.connection import Command
 from notify.web.api.app import build_api
 from notify.web.services import open_services
 from tests.support.ports import refused_port

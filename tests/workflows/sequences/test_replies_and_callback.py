@@ -8,16 +8,20 @@ import pytest
 import requests
 from notify_client import AcknowledgedEvent, DeclinedEvent
 
-from notify.archive.acknowledgements import purge_acknowledgements
-from notify.archive.callbacks import published_callbacks, requeue_callbacks, waiting_callbacks
-from notify.archive.schema import CALLBACKS
 from notify.archiver.changes import ChangeKeeper
 from notify.archiver.reply_texts import ReplyRelay
-from notify.core.clock import site_now
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
+from notify.core.time.clock import site_now
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
+from notify.stores.archive.acknowledgements import purge_acknowledgements
+from notify.stores.archive.callbacks import (
+    published_callbacks,
+    requeue_callbacks,
+    waiting_callbacks,
+)
+from notify.stores.archive.schema import CALLBACKS
 from notify.web.api.callback_schema import AcknowledgedEventBody, DeclinedEventBody
 from tests.support.deployment import sms
 from tests.support.providers import whatsapp_events as meta

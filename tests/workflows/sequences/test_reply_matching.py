@@ -8,9 +8,9 @@ import pytest
 
 from notify.config import load_settings
 from notify.core.labels import RUN_LABEL, SEQUENCE_LABEL
-from notify.core.record import NotificationRecord, State
-from notify.core.sequence_replies import SentMessage, answered_step, may_end_a_sequence
-from notify.core.sequences import PlannedStep, SequenceEnding, SequencePlan
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.workflows.sequence_replies import SentMessage, answered_step, may_end_a_sequence
+from notify.core.workflows.sequences import PlannedStep, SequenceEnding, SequencePlan
 from notify.providers.receipts.addressees import may_answer
 from tests.workflows.sequences.reply_values import reply_text
 

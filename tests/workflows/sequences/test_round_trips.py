@@ -9,8 +9,8 @@ from sqlalchemy import Engine, event
 from starlette.datastructures import State
 from starlette.requests import Request
 
-from notify.core.person import person_key
-from notify.core.sequences import AcknowledgedBy, sequence_key
+from notify.core.directory.person import person_key
+from notify.core.workflows.sequences import AcknowledgedBy, sequence_key
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.intake.sequences.request import SequenceRequest, normalize
 from notify.intake.sequences.starting import SequenceStart, store_sequences

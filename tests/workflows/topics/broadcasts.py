@@ -1,7 +1,7 @@
 """Finds a broadcast's runs, and waits for them to end."""
 
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
-from notify.core.person import person_key
 from tests.support.waiting import eventually
 
 CODE = {"code": "7"}

@@ -9,7 +9,7 @@ import requests
 from notify_client import InvalidRequest, NotFound
 
 from notify import InvalidNotification, Schedules, Topics
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.intake import SendRequest, build
 from notify.intake.broadcasts import addressed_to
 from notify.operations.restore import restore

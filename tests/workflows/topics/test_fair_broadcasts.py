@@ -9,10 +9,10 @@ from uuid import uuid4
 import pytest
 
 from notify.archiver.callbacks import CallbackRelay
-from notify.broker.topology import work_queue
 from notify.core.kinds import Kind
 from notify.intake.fairness import ALLOWANCE, Fairness
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
+from notify.stores.broker.topology import work_queue
 from tests.support.workflows.kind_rows import kinds_site
 from tests.support.workflows.stepping import stepped_notify
 

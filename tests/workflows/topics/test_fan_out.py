@@ -9,15 +9,15 @@ from uuid import uuid4
 
 import pytest
 
-from notify.core.broadcasts import TOO_OLD
 from notify.core.message import Envelope, decode
 from notify.core.notification import Notification
 from notify.core.outcomes import Routed
-from notify.directory.topics import TopicStore
+from notify.core.workflows.broadcasts import TOO_OLD
 from notify.intake.broadcasts import addressed_to
-from notify.ledger.admissions import Admissions
-from notify.ledger.fan_outs import FanOuts
-from notify.redis_client.connection import SharedRedis
+from notify.stores.directory.topics import TopicStore
+from notify.stores.ledger.admissions import Admissions
+from notify.stores.ledger.fan_outs import FanOuts
+from notify.stores.redis.connection import SharedRedis
 from notify.workflows.audiences import PeopleAudience
 from notify.workflows.children import Continuing
 from notify.workflows.fan_out import PAGE, FanOut

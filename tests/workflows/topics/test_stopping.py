@@ -12,11 +12,11 @@ from notify.archiver import withdrawals
 from notify.archiver.inbox import InboxArchive
 from notify.batches.cancelled_letters import letter_cancellations
 from notify.batches.replay_rules import ReplayRequest, read_letter
-from notify.core.inbox import InboxItem, NewItem
-from notify.core.person import person_key
+from notify.core.directory.person import person_key
 from notify.core.placeholders import AUDIENCE_RECIPIENT
+from notify.core.workflows.inbox import InboxItem, NewItem
 from notify.operations.cancelling.withdraw import Withdrawal, withdraw_items
-from notify.telemetry.metrics import ArchiverMetrics
+from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.testing.sandbox import Answer
 from tests.support.directory.tenants_site import SMS_ONLY, cli
 from tests.support.waiting import eventually

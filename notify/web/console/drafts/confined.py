@@ -12,8 +12,8 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from notify.core.exact_json import ascii_json, parse_json
-from notify.telemetry.logs import safe_traceback
+from notify.core.text.exact_json import ascii_json, parse_json
+from notify.runtime.telemetry.logs import safe_traceback
 from notify.templates.environment import innermost_place
 from notify.web.console.drafts.patches import make_patch
 from notify.web.console.drafts.rendering import DraftProblem, render_draft

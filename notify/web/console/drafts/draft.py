@@ -7,8 +7,8 @@ from typing import Annotated, Self
 
 from pydantic import BaseModel, Field
 
-from notify.core.fitting import shortened
-from notify.core.untrusted_json import read_json
+from notify.core.fields.fitting import shortened
+from notify.core.text.untrusted_json import read_json
 from notify.errors import InvalidInput, NotFound
 from notify.templates.folder import DECLARATION, WORKFLOW
 from notify.web.console.drafts.files import (

@@ -11,7 +11,7 @@ from fastapi import Request
 from notify.config import Settings
 from notify.config.destinations import is_sandbox, listed_providers
 from notify.core.channels import CHANNEL_SPECS, has_segments
-from notify.core.segments import character_name, prepare_text
+from notify.core.fields.segments import character_name, prepare_text
 from notify.errors import InvalidInput
 from notify.templates import RenderedContent
 from notify.web.console.drafts.files import is_shared, own_contents, shared_contents

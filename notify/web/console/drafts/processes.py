@@ -14,8 +14,8 @@ from pathlib import Path
 from queue import Empty, LifoQueue
 from typing import Any, Final
 
-from notify.core.exact_json import ascii_json, parse_json
-from notify.telemetry.logs import event
+from notify.core.text.exact_json import ascii_json, parse_json
+from notify.runtime.telemetry.logs import event
 from notify.web.console.drafts import confined
 from notify.web.console.drafts.rendering import DraftProblem
 

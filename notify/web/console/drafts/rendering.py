@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
 from notify.config.zone_rules import load_zone
-from notify.core.exact_json import json_writer
+from notify.core.text.exact_json import json_writer
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.checks import try_conditions, try_samples
 from notify.templates.environment import RenderingError

@@ -10,10 +10,10 @@ from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import HTMLResponse
 
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.clock import site_now
-from notify.core.exact_json import ascii_json
-from notify.core.fitting import shortened
+from notify.core.fields.fitting import shortened
 from notify.core.notification import Notification, new_id
+from notify.core.text.exact_json import ascii_json
+from notify.core.time.clock import site_now
 from notify.errors import InvalidInput, InvalidNotification, NotFound
 from notify.templates import RenderedContent
 from notify.web.console.access import Operator

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from notify.config import Settings
 from notify.config.toml_files import parse_toml
 from notify.core.channels import CHANNEL_SPECS
-from notify.core.clock import site_now
 from notify.core.notification import Notification
-from notify.core.runs import PERSON
+from notify.core.time.clock import site_now
+from notify.core.workflows.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.building import occurrence_variables, prepare
 from notify.operations.sequences.checks import check_sequences

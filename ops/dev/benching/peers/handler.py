@@ -6,8 +6,8 @@ from fastapi import FastAPI
 from fastapi.responses import JSONResponse
 
 from notify import Notification, load_settings
+from notify.formats.recipients import read_recipient
 from notify.intake import prepare
-from notify.recipients import read_recipient
 from notify.web.api.models import NewNotification
 
 app = FastAPI()

@@ -13,9 +13,9 @@ from benching.stage import Stage
 from benching.values import Aim, Findings, Run
 from benching.work import ids, publish_all, text
 from notify import load_settings
-from notify.drills.site import to_toml
 from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.tenants import Tenants
+from notify_drills.site import to_toml
 
 _MANY, _FEW = 3000, 30
 _LISTS: Final = {"tenant_values": ["sender"], "tenant_secrets": ["token"]}

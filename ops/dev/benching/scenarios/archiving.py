@@ -18,14 +18,14 @@ from benching.meters import cpu_seconds
 from benching.rounds import Contestant, alternate
 from benching.stage import Stage
 from benching.values import Aim, Figure, Findings, Run, Unlike
-from notify.archive import RecordStore
 from notify.archiver.archiver import RECEIPT_OPTIONS
 from notify.archiver.mover import LARGEST_BATCH
 from notify.archiver.retention import pausing
 from notify.config.callbacks import CallbackSettings
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import NotificationRecord, State
-from notify.telemetry.memory import tune_garbage_collector
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.runtime.telemetry.memory import tune_garbage_collector
+from notify.stores.archive import RecordStore
 from tests.support.archive.postgres import PostgresServer
 
 RECORD: Final = "Record"

@@ -23,9 +23,9 @@ from benching.values import Aim, Broken, Figure, Findings, Run
 from benching.waiting import until
 from benching.work import TEXT, publish_all
 from notify import load_settings
-from notify.core.person import person_key
-from notify.directory.people import PersonUpdate
+from notify.core.directory.person import person_key
 from notify.stores import Stores
+from notify.stores.directory.people import PersonUpdate
 
 SINGLY: Final = "Runs sent singly"
 BROADCAST: Final = "One broadcast"

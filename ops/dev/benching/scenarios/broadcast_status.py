@@ -15,15 +15,15 @@ from benching.ours import READY, Ours
 from benching.rounds import Contestant, alternate
 from benching.stage import Stage
 from benching.values import Figure, Findings, Run
-from notify.archive import DeadLetterStore, RecordStore
-from notify.archive.records.results import update_results
 from notify.core.deadletter import DeadLetter
+from notify.core.directory.person import person_key
 from notify.core.family import run_id
 from notify.core.labels import BROADCAST_LABEL, PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
-from notify.core.person import person_key
-from notify.core.record import NotificationRecord, State
+from notify.core.lifecycle.record import NotificationRecord, State
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
+from notify.stores.archive import DeadLetterStore, RecordStore
+from notify.stores.archive.records.results import update_results
 
 _ID: Final = "shop:news"
 _LOOKUPS: Final = 5

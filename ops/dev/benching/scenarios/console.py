@@ -19,12 +19,12 @@ from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import load_settings
-from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.config.folders import private_file
-from notify.core.times import micros
+from notify.core.time.times import micros
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
 from notify.schedules.store import Schedules
+from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.support.archive.postgres import PostgresServer
 
 # Common values, rare ones, those that nobody has, and common ones that no row has together.

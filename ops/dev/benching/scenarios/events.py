@@ -17,10 +17,10 @@ from benching.values import Aim, Figure, Findings, Run
 from benching.waiting import until
 from benching.work import TEXT, ids, publish_all
 from notify import Endpoints, Notification, Tenants, load_settings
-from notify.core.endpoints import new_secret
-from notify.drills.site import to_toml
+from notify.core.directory.endpoints import new_secret
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
+from notify_drills.site import to_toml
 
 PLAIN: Final = "Plain signed webhook"
 TO_ONE: Final = "Event to one endpoint"

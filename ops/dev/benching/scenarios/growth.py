@@ -20,11 +20,11 @@ from benching.waiting import until
 from benching.work import MEASURED, PROBE, RECIPIENT
 from notify import People, load_settings
 from notify.config import Settings
-from notify.ledger import Cancellation
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.ledger import Cancellation
 
 FEW: Final = "Few items"
 MANY: Final = "100 times as many"

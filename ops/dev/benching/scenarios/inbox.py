@@ -21,11 +21,11 @@ from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import load_settings
-from notify.archive.database import disable_timeouts
-from notify.archive.inbox import InboxStore, View
-from notify.archive.schema import INBOX_ITEMS
-from notify.core.inbox import DEFAULT_PAGE_SIZE
+from notify.core.workflows.inbox import DEFAULT_PAGE_SIZE
 from notify.local.servers.ports import choose
+from notify.stores.archive.database import disable_timeouts
+from notify.stores.archive.inbox import InboxStore, View
+from notify.stores.archive.schema import INBOX_ITEMS
 from tests.support.archive.postgres import PostgresServer
 from tests.support.link_settings import links_environ
 

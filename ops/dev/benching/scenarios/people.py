@@ -20,7 +20,7 @@ from benching.values import Aim, Broken, Figure, Findings, Run
 from benching.waiting import until
 from benching.work import RECIPIENT, TEXT, ids, publish_all, text
 from notify import Notification, People, load_settings
-from notify.broker.topology import delay_queue
+from notify.stores.broker.topology import delay_queue
 
 PLAIN: Final = "Plain SMS"
 ONE_STEP: Final = "One-step run"

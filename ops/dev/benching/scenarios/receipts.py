@@ -16,7 +16,7 @@ from benching.stage import POSTED_TO, Stage
 from benching.values import Aim, Figure, Findings, Run
 from benching.waiting import until
 from benching.work import ids
-from notify.broker.topology import RECEIPTS
+from notify.stores.broker.topology import RECEIPTS
 
 RECEIPT: Final = "Receipt request"
 SEND: Final = "Send request"

@@ -13,10 +13,10 @@ from benching.work import ids, text
 from notify import load_settings
 from notify.archiver.mover import move_waiting
 from notify.core.message import Envelope
-from notify.ledger import Claimed, NextStep
-from notify.ledger.admissions import Admission
-from notify.ledger.claims import ClaimTerms
 from notify.stores import Stores
+from notify.stores.ledger import Claimed, NextStep
+from notify.stores.ledger.admissions import Admission
+from notify.stores.ledger.claims import ClaimTerms
 from tests.support.archive.postgres import PostgresServer
 
 _TERMS: Final = ClaimTerms(lease=60, retention=86400)

@@ -28,7 +28,6 @@ from benching.values import Aim, Broken, Figure, Findings, Run
 from benching.waiting import until
 from benching.work import RECIPIENT
 from notify import load_settings
-from notify.broker.topology import DEAD, work_queue
 from notify.config.settings import PROCESSES
 from notify.core import deadletter
 from notify.local.servers.ports import choose
@@ -37,6 +36,7 @@ from notify.schedules.beat.housekeeping import Housekeeping
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
 from notify.stores import provision
+from notify.stores.broker.topology import DEAD, work_queue
 
 FEW: Final = "Few schedules"
 MANY: Final = "100 times as many"

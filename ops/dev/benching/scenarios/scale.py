@@ -20,16 +20,16 @@ from benching.rounds import Contestant, alternate
 from benching.scenarios.archiving import new_records
 from benching.stage import Stage
 from benching.values import Aim, Figure, Findings, Run, Unlike
-from notify.archive import RecordStore
-from notify.archive.records.turns import write_in_turns
-from notify.archive.records.writing import save_records
 from notify.archiver.archiver import RECEIPT_OPTIONS
 from notify.archiver.mover import LARGEST_BATCH
-from notify.core.partitions import partition_of
-from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.record import NotificationRecord
-from notify.drills.shards import PrivateCluster
-from notify.telemetry.memory import tune_garbage_collector
+from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.storage.partitions import partition_of
+from notify.runtime.telemetry.memory import tune_garbage_collector
+from notify.stores.archive import RecordStore
+from notify.stores.archive.records.turns import write_in_turns
+from notify.stores.archive.records.writing import save_records
+from notify_drills.shards import PrivateCluster
 from tests.support.archive.postgres import PostgresServer
 
 _SHARDS: Final = (1, 4, 8)

@@ -29,7 +29,7 @@ from benching.stage import Stage
 from benching.values import Aim, Findings, Run, Unlike
 from benching.work import mail
 from notify import Notification
-from notify.drills.site import to_toml
+from notify_drills.site import to_toml
 
 OURS: Final = "Worker, signed HTML"
 CELERY: Final = "Celery task with Django and dkimpy"

@@ -24,9 +24,9 @@ from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Figure, Findings, Run
 from benching.waiting import until
-from notify.archive import DeadLetterStore
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
+from notify.stores.archive import DeadLetterStore
 
 OURS: Final = "Notify"
 POSTFIX: Final = "Postfix"

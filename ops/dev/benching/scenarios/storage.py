@@ -17,14 +17,14 @@ from benching.values import Aim, Figure, Findings, Run, Unlike
 from benching.waiting import until
 from benching.work import publish_all, text
 from notify import People, load_settings
-from notify.archive import DeadLetterStore
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.directory.changes import log_key
-from notify.ledger.compaction import Archived, Compaction
-from notify.ledger.scripts import STREAM
-from notify.redis_client.connection import SharedRedis
+from notify.stores.archive import DeadLetterStore
+from notify.stores.directory.changes import log_key
+from notify.stores.ledger.compaction import Archived, Compaction
+from notify.stores.ledger.scripts import STREAM
+from notify.stores.redis.connection import SharedRedis
 from tests.support.archive.postgres import PostgresServer
 
 _KEYS: Final = "storage"

@@ -24,7 +24,7 @@ from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import Inbox, Notification, load_settings
 from notify.local.servers.ports import choose
-from notify.telemetry.open_files import raise_file_limit
+from notify.runtime.telemetry.open_files import raise_file_limit
 from tests.support.archive.postgres import PostgresServer
 from tests.support.link_settings import links_environ
 

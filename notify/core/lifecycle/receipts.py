@@ -1,0 +1,145 @@
+"""Delivery receipts: a provider's reports about notifications that it has accepted."""
+
+import json
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import Final, get_type_hints
+
+from notify.core.copies import CopyRecord
+from notify.core.message import CONTENT_TYPE, Message
+from notify.core.text.untrusted_json import read_json
+from notify.errors import MessageError
+
+VERSION: Final = 1
+# These fields are published, and identify a receipt, only when they are set.
+OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe", "tenant")
+_OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
+
+CLICKED: Final = "clicked"
+CLICK_CODE: Final = "(clicked)"
+"""With the state ``UNLISTED``, this is a click. No vendor's status is stored with parentheses."""
+
+
+class ReceiptState(StrEnum):
+    """The status in a receipt, independent of the vendor's own terms."""
+
+    PENDING = "pending"
+    DELIVERED = "delivered"
+    UNDELIVERED = "undelivered"
+    OPTED_OUT = "opted_out"
+    """The recipient has complained or unsubscribed. Only with a ``reason`` is it undelivered."""
+    UNLISTED = "unlisted"
+    """The provider's profile does not list this status, which is in the receipt's ``code``."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DeliveryReceipt:
+    """One event from a provider. It holds neither the recipient nor content.
+
+    It names its notification by our ``id``, by ``provider_id``, or by both. ``generation`` is known
+    if the request carried it to the provider. ``at`` is the provider's time of the event, or else
+    ``received_at``. ``reason`` and ``suppress`` are what the provider's profile says of ``code``;
+    ``detail`` explains it.
+
+    ``recipient_key`` is the hash of the email address that the event names. ``part`` identifies
+    the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
+    ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less. Without
+    ``suppress``, it is an opt-out of WhatsApp's marketing.
+    ``unwanted`` marks an opt-out or a block of a phone's message, which rules out a second try.
+    ``tenant`` is set if it came to the URL of that tenant's account.
+    """
+
+    channel: str
+    provider: str
+    state: ReceiptState
+    at: datetime
+    received_at: datetime
+    id: str | None = None
+    generation: int | None = None
+    provider_id: str | None = None
+    code: str = ""
+    reason: str = ""
+    detail: str = ""
+    suppress: bool = False
+    recipient_key: str = ""
+    part: str = ""
+    parts: int | None = None
+    unsubscribe: bool = False
+    unwanted: bool = False
+    tenant: str = ""
+
+    @property
+    def is_click(self) -> bool:
+        """Whether somebody has clicked a link in the email. That says nothing about its state."""
+        return self.state is ReceiptState.UNLISTED and self.code == CLICK_CODE
+
+    @property
+    def event(self) -> str:
+        """The word for what it reports."""
+        return CLICKED if self.is_click else self.state
+
+    @property
+    def refuses_marketing(self) -> bool:
+        """Whether the message has failed because its recipient has opted out of marketing."""
+        return self.unsubscribe and not self.suppress and self.state is ReceiptState.UNDELIVERED
+
+    @property
+    def denies_delivery(self) -> bool:
+        """An opt-out has a ``reason`` if it is an earlier one, for which a message was withheld."""
+        is_withheld = self.state is ReceiptState.OPTED_OUT and bool(self.reason)
+        return is_withheld or self.state is ReceiptState.UNDELIVERED
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AppliedReceipt:
+    """A receipt with the generation that it belongs to.
+
+    It is a ``conflict`` if it says the opposite of that generation's state. A receipt that is not
+    ``of_recipient`` does not affect that state: it is about a ``copy``, or does not say about whom.
+    """
+
+    receipt: DeliveryReceipt
+    generation: int
+    conflict: bool
+    of_recipient: bool = True
+    copy: CopyRecord | None = None
+
+
+_TYPES: Final = get_type_hints(DeliveryReceipt)
+
+
+def encode_receipt(receipt: DeliveryReceipt) -> Message:
+    """Builds the message for the exchange ``notify.receipts``."""
+    fields = ((name, getattr(receipt, name)) for name in _TYPES)
+    values = {name: value for name, value in fields if value or name not in _OMITTED_IF_UNSET}
+    return Message(
+        body=json.dumps({"v": VERSION, **values}, default=datetime.isoformat).encode(),
+        headers={},
+        properties={"content_type": CONTENT_TYPE, "delivery_mode": 2, "type": "notify.receipt"},
+        routing_key=f"{receipt.channel}.{receipt.provider}",
+    )
+
+
+def decode_receipt(body: bytes) -> DeliveryReceipt:
+    """Decodes a message from ``encode_receipt``, ignoring fields that a later release may add.
+
+    Raises ``MessageError``, which quotes nothing of the message.
+    """
+    try:
+        values = read_json(body)
+        if values["v"] != VERSION:
+            raise ValueError
+        values["state"] = ReceiptState(values["state"])
+        for name in ("at", "received_at"):
+            values[name] = datetime.fromisoformat(values[name]).astimezone(UTC)
+        known = {name: value for name, value in values.items() if name in _TYPES}
+        if not all(isinstance(value, _TYPES[name]) for name, value in known.items()):
+            raise ValueError
+        receipt = DeliveryReceipt(**known)
+        for number in (receipt.generation, receipt.parts):
+            if isinstance(number, bool) or not 0 <= (number or 0) < 2**31:
+                raise ValueError
+    except (KeyError, OverflowError, TypeError, ValueError):
+        raise MessageError(f"it is not a receipt of version {VERSION}") from None
+    return receipt

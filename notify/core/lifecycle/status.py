@@ -1,0 +1,225 @@
+"""The status of a notification, derived from the evidence in each store. Pure.
+
+The ledger knows the present. The archive knows receipts, the past, and notifications that RabbitMQ
+dead-lettered without a worker. Neither is complete, so every front end collects ``StatusEvidence``
+and asks ``derive_state`` and ``may_have_arrived``.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any, Final, Protocol
+
+from notify.core.kinds import PARENT_KINDS, Kind
+from notify.core.lifecycle.receipts import AppliedReceipt, ReceiptState
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.outcomes import Reason
+
+DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
+"""The final states of a notification that no provider is known to have accepted."""
+FAILED_STATES: Final = (State.FAILED, State.UNKNOWN, State.UNDELIVERED)
+"""The final states of a notification that should have arrived, and is not known to have."""
+SENT_STATES: Final = (State.SENT, State.DELIVERED, State.UNDELIVERED)
+CLOSED_STATES: Final = (State.ROUTED, State.SKIPPED)
+"""The final states of a notification that was neither sent nor became a dead letter."""
+PENDING_STATES: Final = (State.SCHEDULED, State.QUEUED, State.WAITING)
+"""The states in which a cancellation still stops a notification."""
+INTENDED_REASONS: Final = (Reason.CANCELLED, Reason.SUPPRESSED, Reason.ENDPOINT_DISABLED)
+"""Dead letters with these reasons were held back on purpose, and need nobody's attention."""
+DELIBERATE_REASONS: Final = frozenset(
+    {
+        *(Reason.CANCELLED, Reason.ERASED, Reason.OPTED_OUT, Reason.LEFT_TOPIC),
+        *(Reason.ALREADY_READ, Reason.TENANT_DELETED, Reason.NOT_ON_ALLOWLIST),
+        *(Reason.NO_ENDPOINT, Reason.ENDPOINT_DELETED, Reason.EXCLUDED, Reason.ALREADY_DELIVERED),
+        Reason.TOO_FREQUENT,
+    }
+)
+"""The reasons that say that a notification was not wanted, or no longer."""
+
+# The provider never responded, or the worker died during the send.
+_UNANSWERED_REASONS: Final = frozenset({Reason.UNKNOWN_OUTCOME, Reason.POISON})
+
+Attempts = Sequence[Mapping[str, Any]]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Progress:
+    """A notification's progress according to the ledger."""
+
+    state: State
+    """The state in the ledger: ``QUEUED`` after a replay, ``SENDING``, ``WAITING``, ``SENT``, one
+    of the ``CLOSED_STATES``, or ``FAILED`` for any other end."""
+    generation: int
+    first_queued: datetime | None = None
+    reason: str = ""
+    """Why the notification ended without being sent."""
+    attempts: Attempts = ()
+    """The failed attempts of all generations."""
+    kind: Kind = Kind.PLAIN
+
+
+class Recorded(Protocol):
+    """The fields of a ``NotificationRecord`` that the status depends on."""
+
+    @property
+    def generation(self) -> int: ...
+    @property
+    def state(self) -> State: ...
+    @property
+    def created_at(self) -> datetime: ...
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Ending:
+    """The fields of a dead letter that the status depends on."""
+
+    generation: int
+    reason: str
+    attempts: Attempts = ()
+    """The failed attempts. Any publisher may have written these, so each field may be missing or
+    malformed."""
+    kind: Kind = Kind.PLAIN
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StatusEvidence:
+    """The data that the stores hold for a notification's id. A caller omits any unread store."""
+
+    scheduled: str | None = None
+    """The state of the notification's ``send_at`` schedule, until the notification is published."""
+    accepted: bool = False
+    """Whether Redis has noted the notification as accepted, and no worker has claimed it since."""
+    ledger: Progress | None = None
+    record: Recorded | None = None
+    """The archive's record of the latest generation."""
+    letter: Ending | None = None
+    """The dead letter in question; for a lookup, that of the latest generation."""
+    receipts: Sequence[AppliedReceipt] = ()
+    cancelled: bool = False
+    """Whether an active cancellation covers the notification."""
+    in_digest: bool = False
+    """Whether the notification is a digest item, which can be cancelled even after it was
+    routed."""
+
+
+def derive_state(evidence: StatusEvidence) -> State | None:
+    """Returns the state of a notification, or None if no store knows it."""
+    state = _stored_state(evidence)
+    stoppable = state in PENDING_STATES or (state is State.ROUTED and evidence.in_digest)
+    stoppable |= evidence.ledger is not None and evidence.ledger.reason == Reason.LOST
+    if stoppable and evidence.cancelled:
+        return State.CANCELLED
+    # The record already reflects the receipts of this generation; others do not change its state.
+    if state is State.FAILED and may_have_arrived(replace(evidence, receipts=())):
+        return State.UNKNOWN
+    return state
+
+
+def may_have_arrived(evidence: StatusEvidence) -> bool:
+    """Returns whether sending the notification again could give its recipient a second copy.
+
+    That is so after any attempt without a response, whatever the later attempts said, until that
+    provider's receipt denies it. Attempts before a replay no longer count, because whoever replayed
+    it accepted that risk. They do count after a cancellation, which claims that nothing was sent.
+    """
+    ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
+    if any(each.receipt.state is ReceiptState.DELIVERED for each in evidence.receipts):
+        return True
+    latest = max((each.generation for each in (ledger, record) if each), default=1)
+    generation = letter.generation if letter else latest
+    recorded = record.state if record and record.generation == generation else None
+    sources = [each for each in (ledger, letter) if each]
+    is_parent = any(each.kind in PARENT_KINDS for each in sources)
+    if ledger and ledger.state in (State.SENDING, State.SENT) and not is_parent:
+        return recorded is not State.UNDELIVERED or ledger.state is State.SENDING
+    if recorded in (State.SENT, State.DELIVERED):
+        return True
+
+    reasons = {each.reason for each in sources if not _ended_by_interruption(each)}
+    cancelled = evidence.cancelled or Reason.CANCELLED in reasons
+    if unanswered := _unanswered_sends(sources, generation, of_any_generation=cancelled):
+        return not unanswered <= _denied_sends(evidence.receipts)
+    if is_parent and any(each.reason for each in sources):
+        # Stored data: releases up to 0.6 recorded an interruption as an unknown outcome.
+        recorded = None
+    return recorded is State.UNKNOWN or not reasons.isdisjoint(_UNANSWERED_REASONS)
+
+
+def _unanswered_sends(
+    sources: Sequence[Progress | Ending], generation: int, *, of_any_generation: bool
+) -> set[tuple[str, str]]:
+    """Returns the generation and the provider of each attempt that got no response."""
+    return {
+        (str(attempt.get("generation")), str(attempt.get("provider")))
+        for each in sources
+        for attempt in each.attempts
+        if attempt.get("outcome") == "unknown"
+        and not is_interruption(attempt, each.kind)
+        and (of_any_generation or attempt.get("generation") == generation)
+    }
+
+
+def _denied_sends(receipts: Sequence[AppliedReceipt]) -> set[tuple[str, str]]:
+    """Returns the generation and the provider of each receipt that denies the delivery."""
+    return {
+        (str(each.generation), each.receipt.provider)
+        for each in receipts
+        if each.receipt.denies_delivery and each.of_recipient
+    }
+
+
+def is_interruption(entry: Mapping[str, Any], kind: Kind) -> bool:
+    """Whether an entry of a history is an evaluation whose worker died.
+
+    The ledger stores it like a send without a response, but it is no attempt: a parent calls no
+    provider, and its children have records of their own. After ``ledger_lost``, they may not.
+    """
+    return kind in PARENT_KINDS and entry.get("reason") == Reason.WORKER_DIED
+
+
+def _ended_by_interruption(source: Progress | Ending) -> bool:
+    if source.reason == Reason.UNKNOWN_OUTCOME and source.attempts:
+        return is_interruption(source.attempts[-1], source.kind)
+    return source.reason == Reason.POISON and source.kind in PARENT_KINDS
+
+
+def record_ending(record: NotificationRecord) -> Ending:
+    return Ending(
+        generation=record.generation,
+        reason=record.reason or "",
+        attempts=record.attempts,
+        kind=record.kind,
+    )
+
+
+def dead_state(letter: Ending) -> State:
+    """Returns the state of a generation from the dead letter alone."""
+    return derive_state(StatusEvidence(letter=letter)) or State.FAILED
+
+
+def _stored_state(evidence: StatusEvidence) -> State | None:
+    """Returns the state according to the store that knows best."""
+    ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
+    if ledger is None:
+        if evidence.scheduled:
+            return State.FAILED if evidence.scheduled == "missed" else State.SCHEDULED
+        if evidence.accepted:
+            return State.QUEUED
+        if record:
+            return record.state
+        return _ended(letter.reason) if letter else None
+
+    if record and record.generation == ledger.generation and record.state is not State.WAITING:
+        if ledger.state in CLOSED_STATES:
+            return ledger.state
+        if ledger.state is State.SENT:
+            # A copy that was dead-lettered says nothing against the one that was sent.
+            return State.SENT if record.state in DEAD_STATES else record.state
+        # With another time, the record is that of an earlier use of the id.
+        if record.created_at == ledger.first_queued:
+            return record.state
+    return _ended(ledger.reason) if ledger.state is State.FAILED else ledger.state
+
+
+def _ended(reason: str) -> State:
+    return State.CANCELLED if reason == Reason.CANCELLED else State.FAILED

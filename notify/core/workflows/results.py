@@ -1,0 +1,239 @@
+"""Whether a run has reached its person, and which of its failures need attention. Pure.
+
+A status and the archiver each collect ``RunFacts``, and both ask ``judge_run``.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Final, NamedTuple
+
+from notify.core.family import left_out_items
+from notify.core.lifecycle.record import Result, State
+from notify.core.lifecycle.status import (
+    DELIBERATE_REASONS,
+    FAILED_STATES,
+    INTENDED_REASONS,
+    PENDING_STATES,
+)
+from notify.core.outcomes import Reason
+from notify.core.time.times import read_time
+from notify.core.workflows.history import (
+    ALWAYS,
+    EXCLUDING_CAUSES,
+    Cause,
+    HistoryEvent,
+    passed_channels,
+)
+from notify.core.workflows.runs import HistoryKind
+
+NOT_CONFIRMED: Final = "not_confirmed"
+"""The cause of ``unknown`` if a message lacks the receipt that its step waited for."""
+
+_UNFINISHED: Final = frozenset({State.SENDING, *PENDING_STATES})
+_WITHDRAWN: Final = (Reason.CANCELLED, Reason.ERASED)
+_READ: Final = (Cause.READ, Cause.ITEMS_READ, Cause.ALL_READ)
+_EXCLUSIONS: Final[Mapping[str, str]] = {
+    Cause.OPTED_OUT: Reason.OPTED_OUT,
+    Cause.SWITCHED_OFF: Reason.OPTED_OUT,
+}
+"""The causes for which a channel is passed over on purpose, each with the cause of the result."""
+
+
+class MemberStatus(NamedTuple):
+    """The status of a run, a digest or a message. ``state`` is None if its record is gone."""
+
+    id: str
+    state: State | None
+    reason: str | None = None
+    code: str | None = None
+    until: str | None = None
+    """The state that a message's step waited for, such as "delivered"."""
+
+    @property
+    def stopped_by(self) -> str | None:
+        """The reason for which the notification was stopped on purpose, or None."""
+        if self.state is State.CANCELLED:
+            return Reason.CANCELLED
+        if self.state not in (State.SKIPPED, State.FAILED):
+            return None
+        if self.reason == Reason.SUPPRESSED and self.code == Reason.OPTED_OUT:
+            return Reason.OPTED_OUT
+        return self.reason if self.reason in DELIBERATE_REASONS else None
+
+    @property
+    def has_failed(self) -> bool:
+        if self.state is State.SKIPPED:
+            return self.reason == Reason.UNREACHABLE
+        return self.state in FAILED_STATES and not self.stopped_by
+
+    @property
+    def has_arrived(self) -> bool:
+        if self.state is State.SENT:
+            return self.until != "delivered"
+        return self.state is State.DELIVERED or self.reason == Reason.ALREADY_READ
+
+
+class RunFacts(NamedTuple):
+    """The facts from which the result of a run or a digest is derived.
+
+    ``messages`` has each message that its history names, by id.
+    """
+
+    own: MemberStatus
+    history: Sequence[HistoryEvent]
+    messages: Mapping[str, MemberStatus]
+    digest: "RunFacts | None" = None
+    """The digest that has this run as an item."""
+    stored: tuple[Result | None, str | None] = (None, None)
+    """The result on the run's record, and its cause."""
+
+
+class Judgment(NamedTuple):
+    """A run's result, with the cause and the failures that need attention.
+
+    ``result`` is None if the records that would decide it are gone.
+    """
+
+    result: Result | None = None
+    cause: str | None = None
+    """Why the person was not reached: a ``Reason``, a ``Cause`` or ``NOT_CONFIRMED``."""
+    concerns: tuple[str, ...] = ()
+    """The ids in the run's family that need attention, until they are dismissed or cancelled."""
+
+
+def judge_run(run: RunFacts) -> Judgment:
+    """Decides whether a run has reached the person, and which failures need attention.
+
+    A digest takes the steps of its items, so an item is judged by its digest's messages.
+    """
+    has_joined = run.own.state is State.ROUTED
+    stepping = _while_it_had(run.own.id, run.digest) if run.digest and has_joined else run
+    always, counted = _messages(run, always=True), _messages(stepping, always=False)
+    blocked = [e for e in passed_channels(stepping.history) if e.cause not in EXCLUDING_CAUSES]
+    passed = [each for each in blocked if each.step != ALWAYS]
+    if _has_no_steps(stepping.own, counted, passed):
+        counted = [*counted, *always]
+    if not counted:
+        passed = passed or blocked
+    result, cause = _result(run.own, stepping, counted, passed)
+    if result is None and run.stored[0] is not Result.PENDING:
+        result, cause = run.stored
+
+    dead = (each for each in always if each.state in (State.FAILED, State.UNKNOWN))
+    concerns = [each.id for each in dead if each.reason not in INTENDED_REASONS]
+    failed = [stepping.own.id] if stepping.own.has_failed else []
+    if result in (Result.MISSED, Result.UNKNOWN, None):
+        failed += (each.id for each in counted if each.has_failed)
+    if stepping.own.stopped_by not in _WITHDRAWN:
+        if result in (Result.MISSED, Result.UNKNOWN) and (not failed or cause == NOT_CONFIRMED):
+            failed.append(stepping.own.id)
+        failed += (each.own.id for each in (run, stepping) if _lacks_a_message(each))
+    return Judgment(result, cause and str(cause), tuple(dict.fromkeys((*concerns, *failed))))
+
+
+def without_record(
+    id: str, history: Iterable[Mapping[str, Any]], kept_since: datetime, stored: Result | None
+) -> MemberStatus:
+    """Returns the outcome to assume for a message or a digest that has no record.
+
+    It counts as queued, unless its record may be gone. ``history`` is the one that names it. An
+    erasure deletes records that a result was based on.
+    """
+    named = (read_time(each.get("at")) for each in history if each.get("code") == id)
+    is_old = any(at and at < kept_since for at in named)
+    return MemberStatus(
+        id, State.QUEUED if stored in (None, Result.PENDING) and not is_old else None
+    )
+
+
+def _result(
+    run: MemberStatus,
+    stepping: RunFacts,
+    messages: Sequence[MemberStatus],
+    passed: Sequence[HistoryEvent],
+) -> tuple[Result | None, str | None]:
+    if run.state in _UNFINISHED:
+        return Result.PENDING, None
+    own, causes = stepping.own, {each.cause for each in stepping.history}
+    if any(each.has_arrived for each in (*messages, own)) or not causes.isdisjoint(_READ):
+        return Result.REACHED, None
+    states = {each.state for each in messages}
+    if own.state in _UNFINISHED or states & _UNFINISHED:
+        return Result.PENDING, None
+    if own.reason == Reason.ERASED and None in states:
+        return Result.NOT_WANTED, Reason.ERASED
+    if own.state is None or None in states:
+        return None, None
+    if State.SENT in states:
+        return Result.UNKNOWN, NOT_CONFIRMED
+    if State.UNKNOWN in (own.state, *states):
+        return Result.UNKNOWN, Reason.UNKNOWN_OUTCOME
+    for each in (own, *messages[-1:]):
+        if each.stopped_by in _WITHDRAWN:
+            return Result.NOT_WANTED, each.stopped_by
+    if Cause.ALL_UNWANTED in causes:
+        return Result.NOT_WANTED, Reason.CANCELLED
+    return _unreached(own, messages, passed)
+
+
+def _unreached(
+    own: MemberStatus, messages: Sequence[MemberStatus], passed: Sequence[HistoryEvent]
+) -> tuple[Result | None, str | None]:
+    """Tells ``missed`` from ``not_wanted`` for a run of which certainly nothing has arrived."""
+    if any(each.state is State.SKIPPED and not each.reason for each in (own, *messages)):
+        return None, None  # Only the archive keeps the reason.
+    if failed := [each for each in messages if not each.stopped_by]:
+        last = failed[-1]
+        return Result.MISSED, Cause.UNDELIVERED if last.state is State.UNDELIVERED else last.reason
+    if own.stopped_by not in (None, Reason.OPTED_OUT):
+        return Result.NOT_WANTED, own.stopped_by
+    obstacles = [each.cause for each in passed]
+    if own.has_failed and own.reason != Reason.UNREACHABLE:
+        return Result.MISSED, own.reason
+    if fault := next((each for each in obstacles if each in (Cause.BLOCKED, Cause.INVALID)), None):
+        return Result.MISSED, fault
+    if messages:
+        return Result.NOT_WANTED, messages[-1].stopped_by
+    if own.has_failed:
+        return Result.MISSED, Cause.NO_ADDRESS if Cause.NO_ADDRESS in obstacles else own.reason
+    if choice := own.stopped_by or next(filter(None, map(_EXCLUSIONS.get, obstacles)), None):
+        return Result.NOT_WANTED, choice
+    cause = obstacles[-1] if obstacles else own.reason
+    return Result.MISSED if cause else None, cause
+
+
+def _messages(run: RunFacts, *, always: bool) -> list[MemberStatus]:
+    steps = {each.code: each.step for each in run.history if each.kind == HistoryKind.MESSAGE}
+    return [run.messages[id] for id, step in steps.items() if (step == ALWAYS) is always]
+
+
+def _has_no_steps(
+    own: MemberStatus, messages: Sequence[MemberStatus], passed: Sequence[HistoryEvent]
+) -> bool:
+    """Whether the workflow has no steps, or all of them were excluded on purpose."""
+    return (
+        (own.state is State.ROUTED or own.stopped_by in (Reason.OPTED_OUT, Reason.EXCLUDED))
+        and all(each.stopped_by == Reason.OPTED_OUT for each in messages)
+        and all(each.cause in _EXCLUSIONS for each in passed)
+    )
+
+
+def _while_it_had(item_id: str, digest: RunFacts) -> RunFacts:
+    """Returns a digest's facts for the time during which the digest contained this item.
+
+    For an item that a digest has left out, the digest ends there, as if it was cancelled.
+    """
+    for length, event in enumerate(digest.history, 1):
+        if item_id in left_out_items(event):
+            digest = RunFacts(
+                MemberStatus(digest.own.id, State.CANCELLED),
+                digest.history[:length],
+                digest.messages,
+            )
+            break
+    own = [e for e in digest.history if not left_out_items(e) or item_id in e.ids]
+    return digest._replace(history=own)
+
+
+def _lacks_a_message(run: RunFacts) -> bool:
+    return any(each.cause == Cause.INVALID for each in passed_channels(run.history))

@@ -1,0 +1,142 @@
+"""Decides which sequence a reply acknowledges or declines. Pure.
+
+In doubt it ends none: a reminder too many does less harm than an escalation that stops.
+"""
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Final, NamedTuple
+
+from notify.core.directory.keywords import is_answer
+from notify.core.directory.replies import ReplyText, is_in_conversation
+from notify.core.family import ancestor_ids
+from notify.core.labels import InternalLabels
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.workflows.sequences import PlannedStep, SequencePlan
+
+_LONGEST_TEXT: Final = 100
+_DOUBTFUL_FOR: Final = timedelta(days=1)
+_CODE: Final = re.compile(r"(?=(\d(?:\W?\d){3}))")  # a word may be a digit, so matches overlap
+
+
+class SentMessage(NamedTuple):
+    """A message that the replying number may have received."""
+
+    at: datetime
+    record: NotificationRecord
+
+    @property
+    def sequence(self) -> str | None:
+        return InternalLabels(self.record.labels).sequence
+
+
+class AnsweredStep(NamedTuple):
+    """The step that a reply answers, and when its message was sent."""
+
+    plan: SequencePlan
+    step: PlannedStep
+    sent_at: datetime
+    declines: bool = False
+
+
+def may_end_a_sequence(reply: ReplyText) -> bool:
+    """Whether a reply is worth the lookups."""
+    is_short = 0 < len(reply.text or reply.button_payload or "") <= _LONGEST_TEXT
+    return is_short and not reply.partial and reply.keyword != "stop"
+
+
+def coded_texts(reply: ReplyText) -> set[tuple[str, str]]:
+    """Returns each way to read the text, or a button's payload, as an answer and a code."""
+    texts = (
+        each for each in (reply.text, reply.button_payload or "") if len(each) <= _LONGEST_TEXT
+    )
+    return {
+        (
+            f"{text[: code.start(1)]} {text[code.end(1) :]}",
+            "".join(str(int(each)) for each in code[1] if each.isdecimal()),
+        )
+        for text in texts
+        for code in _CODE.finditer(text)
+    }
+
+
+def answered_step(
+    reply: ReplyText,
+    messages: Sequence[SentMessage],
+    plans: Mapping[str, SequencePlan],
+    *,
+    is_secret: Callable[[NotificationRecord], bool],
+    is_complete: bool = True,
+) -> AnsweredStep | None:
+    """Returns the step whose sequence the reply ends, if that is beyond doubt.
+
+    ``messages`` are those to the number before the reply, the latest first, except those that are
+    known to have another sender. ``is_complete`` is false if it has got too many to read them all.
+    ``plans`` are by id.
+    """
+    coded = coded_texts(reply)
+    steps = {each.plan.id: each for each in reversed([*_steps(messages, plans)])}
+    named = [
+        meant
+        for each in steps.values()
+        if (meant := _as_answer(each, [text for text, code in coded if code == each.plan.code]))
+    ]
+    if named:
+        return _only_open(named)
+    visible = (each for each in messages if each.sequence or not is_secret(each.record))
+    if not is_complete or (latest := next(visible, None)) is None:
+        return None
+    step = next(_steps([latest], plans), None)
+    if step is None or (answered := _as_answer(step, [reply.text])) is None:
+        return None
+    words = (*step.plan.reply, *step.plan.decline)
+    if any(is_answer(text, words) for text, _ in coded):  # another sequence's button
+        return None
+    rivals = [
+        each
+        for each in messages
+        if each.sequence and reply.at - each.at < _DOUBTFUL_FOR
+        if not _had_ended(plans.get(each.sequence), latest.at)
+    ]
+    # The reply may have gone to another of the site's numbers, where it answers something else.
+    if not is_in_conversation(latest.record, reply):
+        rivals += filter(
+            None, [next((e for e in visible if is_in_conversation(e.record, reply)), None)]
+        )
+    return answered if all(each.sequence == latest.sequence for each in rivals) else None
+
+
+def _as_answer(answered: AnsweredStep, readings: Collection[str]) -> AnsweredStep | None:
+    """Returns the step with what the readings of a reply mean, if that is exactly one thing."""
+    plan = answered.plan
+    acknowledges = any(is_answer(each, plan.reply) for each in readings)
+    declines = any(is_answer(each, plan.decline) for each in readings)
+    if acknowledges == declines or (declines and answered.step.person != plan.person):
+        return None
+    return answered._replace(declines=declines)
+
+
+def _steps(
+    messages: Sequence[SentMessage], plans: Mapping[str, SequencePlan]
+) -> Iterator[AnsweredStep]:
+    """Yields the messages' steps. A message from before a plan's start is of an earlier use of its
+    id."""
+    for message in messages:
+        if (plan := plans.get(message.sequence or "")) and message.at >= plan.started_at:
+            ancestors = ancestor_ids(message.record.id, message.record.labels)
+            for step in plan.steps:
+                if plan.step_id(step) in ancestors:
+                    yield AnsweredStep(plan, step, message.at)
+
+
+def _only_open(named: Collection[AnsweredStep]) -> AnsweredStep | None:
+    """Among sequences with one code, the one whose message was sent after all others had ended."""
+    latest = max(named, key=lambda each: each.sent_at)
+    others = (each.plan for each in named if each != latest)
+    return latest if all(_had_ended(each, latest.sent_at) for each in others) else None
+
+
+def _had_ended(plan: SequencePlan | None, at: datetime) -> bool:
+    ending = (plan.acknowledged or plan.cancelled) if plan else None
+    return ending is not None and ending.at < at

@@ -1,0 +1,188 @@
+"""Sequences: workflows with times, which one request starts. Pure.
+
+A sequence is expanded into ordinary runs when it is accepted. Its *plan* keeps their times, so that
+a repeated request computes none again, and how it has ended. The router reads only the steps' order
+from it, and sends a step without that if the plan is gone.
+"""
+
+import json
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import StrEnum
+from hashlib import blake2b
+from typing import Any, Final, Self
+
+from notify.core.storage.stored_values import field_values, from_known_fields
+
+MAX_STEPS: Final = 20
+MAX_SPAN: Final = timedelta(days=400)
+MAX_SEQUENCE_LABELS: Final = 11
+"""With the labels that Notify adds, a step has as many as a run may."""
+DEFAULT_GRACE: Final = timedelta(days=7)
+"""How late the beat may fire a step that has no expiry."""
+ACKNOWLEDGE_URL: Final = "acknowledge_url"
+ACKNOWLEDGE_CODE: Final = "acknowledge_code"
+"""Intake fills these two variables for a workflow that declares them."""
+
+
+class SequenceState(StrEnum):
+    """The state of a sequence as a whole."""
+
+    RUNNING = "running"
+    """A step has yet to end."""
+    ACKNOWLEDGED = "acknowledged"
+    """Somebody has acknowledged it. Only the steps with `even_if_acknowledged` are still sent."""
+    CANCELLED = "cancelled"
+    """It was declined, or cancelled by its id or by what its steps have in common, or its person
+    was erased."""
+    FINISHED = "finished"
+    """Every step has ended, and nobody has acknowledged it."""
+
+
+class AcknowledgedBy(StrEnum):
+    """How a sequence was acknowledged. The values are stored."""
+
+    API = "api"
+    LINK = "link"
+    REPLY = "reply"
+    COMMAND = "command"
+    CONSOLE = "console"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PlannedStep:
+    """A step with its instants. ``at`` has the offset of its recipient's zone."""
+
+    name: str
+    workflow: str
+    at: datetime
+    expires_at: datetime | None = None
+    person: str | None = None
+    """The hash of the recipient's id; None for a topic."""
+    role: str | None = None
+    topic: str | None = None
+    priority: str | None = None
+    even_if_acknowledged: bool = False
+    keeps_order: bool = False
+    """Whether it waits for its recipient's earlier steps, unless it is urgent."""
+    overdue: bool = False
+    """Whether it was too late for the step at the start, so that it was never stored."""
+
+    @property
+    def recipient(self) -> tuple[str | None, str | None]:
+        return self.person, self.topic
+
+    def to_dict(self) -> dict[str, Any]:
+        return {name: value for name, value in field_values(self).items() if value}
+
+    @classmethod
+    def from_dict(cls, values: dict[str, Any]) -> Self:
+        return from_known_fields(cls, _with_times(values, "at", "expires_at"))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SequenceEnding:
+    """An acknowledgement or a cancellation. A cancellation by a reply is a decline.
+
+    ``by`` names a key or a user, and never a recipient. For a link or a reply, ``step`` is the one
+    that was answered, which tells who did. ``while_cancelled`` marks an ending that came
+    while a cancellation of a label or the like covered the sequence. It stops the steps in case
+    that is lifted, but confirms nothing to anybody. ``reply`` is a hash by which a vendor's repeat
+    of the reply is recognized.
+    """
+
+    at: datetime
+    by: str = ""
+    how: str = ""
+    step: str | None = None
+    while_cancelled: bool = False
+    reply: str = ""
+
+    def to_json(self) -> str:
+        return _encode({name: value for name, value in field_values(self).items() if value})
+
+    @classmethod
+    def from_json(cls, text: str) -> Self:
+        return from_known_fields(cls, _with_times(json.loads(text), "at"))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SequencePlan:
+    """What is stored of a sequence besides its steps. It has no variables and no addresses."""
+
+    id: str
+    sequence: str
+    started_at: datetime
+    request_hash: str
+    person: str
+    """The hash of the first person's id."""
+    steps: tuple[PlannedStep, ...]
+    reply: tuple[str, ...] = ()
+    """The replies that acknowledge it, in ``keyword_form``."""
+    decline: tuple[str, ...] = ()
+    """The replies with which the first person cancels it."""
+    tenant: str | None = None
+    callback: str | None = None
+    acknowledged: SequenceEnding | None = None
+    cancelled: SequenceEnding | None = None
+
+    @property
+    def code(self) -> str:
+        """The four digits by which a reply names this sequence. They are no secret."""
+        text = f"{self.id} {self.started_at.timestamp():.3f}"
+        return str(1000 + int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) % 9000)
+
+    @property
+    def declined(self) -> SequenceEnding | None:
+        is_reply = self.cancelled is not None and self.cancelled.how == AcknowledgedBy.REPLY
+        return self.cancelled if is_reply else None
+
+    @property
+    def last_due(self) -> datetime:
+        return max(self.started_at, *(each.at for each in self.steps))
+
+    def step_id(self, step: PlannedStep) -> str:
+        return f"{self.id}:{step.name}"
+
+    def steps_ahead_of(self, id: str) -> list[PlannedStep]:
+        """Returns the steps that the one with this id must not overtake, the latest first."""
+        steps = sorted((each for each in self.steps if not each.overdue), key=lambda each: each.at)
+        for number, own in enumerate(steps):
+            if self.step_id(own) == id and own.keeps_order:
+                return [
+                    each for each in reversed(steps[:number]) if each.recipient == own.recipient
+                ]
+        return []
+
+    def stopped_by(self, step: PlannedStep) -> SequenceEnding | None:
+        """Returns the first of the plan's endings that covers a step."""
+        return (None if step.even_if_acknowledged else self.acknowledged) or self.cancelled
+
+    def to_json(self) -> str:
+        """The stored form, without the endings, which are stored beside it."""
+        names = "id", "sequence", "started_at", "request_hash", "person", "reply", "decline"
+        values = {name: getattr(self, name) for name in (*names, "tenant", "callback")}
+        values["steps"] = [each.to_dict() for each in self.steps]
+        return _encode({name: value for name, value in values.items() if value})
+
+    @classmethod
+    def from_json(cls, text: str, acknowledged: str | None, cancelled: str | None) -> Self:
+        values = _with_times(json.loads(text), "started_at")
+        values["steps"] = tuple(map(PlannedStep.from_dict, values["steps"]))
+        values |= {name: tuple(values.get(name, ())) for name in ("reply", "decline")}
+        for name, ending in (("acknowledged", acknowledged), ("cancelled", cancelled)):
+            values[name] = SequenceEnding.from_json(ending) if ending else None
+        return from_known_fields(cls, values)
+
+
+def sequence_key(id: str) -> str:
+    """The hash of a sequence's id, by which its plan is stored, and its links name it."""
+    return blake2b(id.encode(errors="replace"), digest_size=16).hexdigest()
+
+
+def _encode(values: dict[str, Any]) -> str:
+    return json.dumps(values, separators=(",", ":"), default=datetime.isoformat)
+
+
+def _with_times(values: dict[str, Any], *names: str) -> dict[str, Any]:
+    return values | {name: datetime.fromisoformat(values[name]) for name in values.keys() & names}

@@ -1,0 +1,90 @@
+"""The rows in the outbox of callbacks that report acknowledged and declined sequences.
+
+The transaction that moves such an ending from the change log also stores its row. A sequence
+has no record, so these rows have ids that no notification can have, and a purge of their own.
+"""
+
+import json
+from collections.abc import Callable, Iterator, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from sqlalchemy import Connection, delete, select
+
+from notify.core.directory.changes import SEQUENCES, Change, apply_change, fold
+from notify.core.lifecycle.callbacks import ACKNOWLEDGED, DECLINED, sequence_callback_for
+from notify.core.time.times import micros
+from notify.core.workflows.runs import PERSON
+from notify.core.workflows.sequences import SequenceEnding, SequencePlan, sequence_key
+from notify.stores.archive.changes import histories
+from notify.stores.archive.database import Database, insert_rows
+from notify.stores.archive.schema import CALLBACKS
+from notify.stores.archive.subscriptions import Subscriptions
+
+_PREFIX: Final = "sequence/"
+_ARE_OURS: Final = CALLBACKS.c.id.between(_PREFIX, f"{_PREFIX}g")  # a hash follows, in hex
+_PAGE: Final = 500
+_FIELDS: Final = ("acknowledged", "cancelled")
+# An archive that is behind Redis gets copies of the plans. An ending in them that is older
+# than this was reported already, and the ledger may no longer know its callback.
+_COPIES_REPORTED_FOR: Final = timedelta(days=1)
+
+
+def insert_acknowledgements(
+    connection: Connection, changes: Sequence[Change], subscriptions: Subscriptions
+) -> None:
+    """Stores a webhook for each sequence that these changes acknowledge or decline.
+
+    It must be called before the changes are saved.
+    """
+    rows = [
+        {
+            "id": _PREFIX + sequence_key(plan.id),
+            "generation": 0,
+            "name": plan.callback,
+            "channel": PERSON,
+            "state": state,
+            "at": micros(ending.at),
+            "webhook": json.dumps(sequence_callback_for(plan, ending, state).to_dict()),
+        }
+        for plan, ending, state in _new_endings(connection, changes)
+        if subscriptions.wants(plan.callback, state, PERSON)
+    ]
+    insert_rows(connection, CALLBACKS, rows)
+
+
+def _new_endings(
+    connection: Connection, changes: Sequence[Change]
+) -> Iterator[tuple[SequencePlan, SequenceEnding, str]]:
+    ending_changes = (each for each in changes if each.set.keys() & _FIELDS)
+    subjects = {each.subject for each in ending_changes if each.subject.startswith(SEQUENCES)}
+    known = histories(connection, subjects) if subjects else {}
+    saved = {(each.subject, each.entry) for history in known.values() for each in history}
+    states = {subject: fold(known[subject]) for subject in subjects}
+    for change in changes:
+        if change.subject not in subjects or (change.subject, change.entry) in saved:
+            continue
+        before = states[change.subject]
+        after = states[change.subject] = apply_change(before, change)
+        if "plan" not in after:
+            continue
+        reported = before if before.get("plan") == after["plan"] else {}
+        new = (None if each in reported else change.set.get(each) for each in _FIELDS)
+        plan = SequencePlan.from_json(after["plan"], *new)
+        for state, ending in ((ACKNOWLEDGED, plan.acknowledged), (DECLINED, plan.declined)):
+            if (
+                ending
+                and change.at - ending.at < _COPIES_REPORTED_FOR
+                and not ending.while_cancelled
+            ):
+                yield plan, ending, state
+
+
+def purge_acknowledgements(archive: Database, before: datetime, stop: Callable[[], bool]) -> None:
+    """Deletes the rows that were published before this time. It asks ``stop`` between pages."""
+    old = select(CALLBACKS.c.seq).where(_ARE_OURS, CALLBACKS.c.published_at < micros(before))
+    page = delete(CALLBACKS).where(CALLBACKS.c.seq.in_(old.limit(_PAGE)))
+    while not stop():
+        with archive.writing() as connection:
+            if connection.execute(page).rowcount < _PAGE:
+                return

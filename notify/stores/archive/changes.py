@@ -1,0 +1,158 @@
+"""The history of people, preferences and suppressions in SQL. It is never purged, only erased.
+
+The same table has the ``facts``, which are purged.
+
+Writers take turns: each locks a counter until it commits, and numbers its rows from that counter.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from sqlalchemy import Connection, Row, delete, exists, select, update
+
+from notify.core.directory.changes import Change, ChangeMode, SubjectState, fold
+from notify.core.storage.archive_meta import LAST_CHANGE
+from notify.core.time.times import instant, micros
+from notify.stores.archive.columns import clean
+from notify.stores.archive.database import among, insert_rows
+from notify.stores.archive.schema import CONSENT_CHANGES, META
+
+_COUNTER: Final = META.c.name == LAST_CHANGE
+_COLUMNS: Final = CONSENT_CHANGES.c
+
+
+def last_change(connection: Connection, *, lock: bool = False) -> int:
+    """Returns the number of the last change. ``lock`` keeps other writers out until the commit."""
+    query = select(META.c.value).where(_COUNTER)
+    return int(connection.execute(query.with_for_update() if lock else query).scalar_one())
+
+
+def histories(connection: Connection, subjects: Collection[str]) -> dict[str, list[Change]]:
+    """Returns the changes of each subject, oldest first, and an empty list for any other."""
+    found: dict[str, list[Change]] = defaultdict(list)
+    query = select(CONSENT_CHANGES).where(among(connection, _COLUMNS.subject, subjects))
+    for row in sorted(connection.execute(query), key=lambda row: row.seq):
+        found[row.subject].append(_change(row))
+    return found
+
+
+def latest_changes(connection: Connection, subject: str, limit: int) -> list[Change]:
+    """Returns a subject's newest changes first. An entry's id begins with its time."""
+    query = select(CONSENT_CHANGES).where(_COLUMNS.subject == subject).limit(limit)
+    return [*map(_change, connection.execute(query.order_by(_COLUMNS.entry.desc())))]
+
+
+def current_states(connection: Connection, subjects: Collection[str]) -> list[SubjectState]:
+    """Returns what each subject's changes add up to."""
+    found = histories(connection, subjects) if subjects else {}
+    return [
+        SubjectState(
+            subject=each,
+            fields=fold(found[each]),
+            at=found[each][-1].at if found[each] else None,
+            first_at=found[each][0].at if found[each] else None,
+        )
+        for each in subjects
+    ]
+
+
+def has_others(connection: Connection, seq: int, changes: Collection[Change]) -> bool:
+    """Whether there is a change after number ``seq`` that is not among these."""
+    known = {(each.subject, each.entry) for each in changes}
+    later = changes_after(connection, seq, len(known) + 1)
+    return any((row.subject, row.entry) not in known for row in later)
+
+
+def changes_after(connection: Connection, seq: int, limit: int) -> Sequence[Row[int, str, str]]:
+    """Returns ``seq``, ``subject`` and ``entry`` of the next changes."""
+    query = select(_COLUMNS.seq, _COLUMNS.subject, _COLUMNS.entry).where(_COLUMNS.seq > seq)
+    return connection.execute(query.order_by(_COLUMNS.seq).limit(limit)).all()
+
+
+def changed_subjects(connection: Connection, seq: int, limit: int) -> Sequence[Row[int, str]]:
+    """Returns ``seq`` and ``subject`` of the next changes that are their subjects' last."""
+    later = CONSENT_CHANGES.alias().c
+    is_last = ~exists().where(later.subject == _COLUMNS.subject, later.seq > _COLUMNS.seq)
+    query = select(_COLUMNS.seq, _COLUMNS.subject).where(_COLUMNS.seq > seq, is_last)
+    return connection.execute(query.order_by(_COLUMNS.seq).limit(limit)).all()
+
+
+def subjects_after(connection: Connection, family: str, after: str, limit: int) -> list[str]:
+    """Returns the next subjects that begin with ``family``, which ends with a colon."""
+    query = select(_COLUMNS.subject).distinct().order_by(_COLUMNS.subject).limit(limit)
+    within = _COLUMNS.subject > max(after, family), _COLUMNS.subject < f"{family[:-1]};"
+    return [*connection.scalars(query.where(*within))]
+
+
+def save_changes(connection: Connection, changes: Sequence[Change], last: int) -> int:
+    """Adds the changes that are new, numbered after ``last``, and returns the last number.
+
+    An erasure replaces its subject's earlier rows with one row for what remains, if anything does.
+    """
+    known = histories(connection, {each.subject for each in changes})
+    new: dict[tuple[str, str], Change] = {}
+    for change in changes:
+        history = known[change.subject]
+        if not is_new(change, history):
+            continue
+        if change.mode is ChangeMode.FORGET:
+            earlier = [each for each in history if _order(each) < _order(change)]
+            change = replace(change, set=fold([*earlier, change]), keep=())
+            for each in earlier:
+                history.remove(each)
+                new.pop((each.subject, each.entry), None)
+            entries = among(connection, _COLUMNS.entry, [each.entry for each in earlier])
+            connection.execute(
+                delete(CONSENT_CHANGES).where(_COLUMNS.subject == change.subject, entries)
+            )
+            if not change.set:
+                continue
+        history.append(change)
+        new[change.subject, change.entry] = change
+    rows = [_row(seq, change) for seq, change in enumerate(new.values(), last + 1)]
+    insert_rows(connection, CONSENT_CHANGES, rows)
+    connection.execute(update(META).where(_COUNTER).values(value=last + len(rows)))
+    return last + len(rows)
+
+
+def is_new(change: Change, history: Sequence[Change]) -> bool:
+    """Whether a change from the log is neither in its subject's history nor erased from it."""
+    return not any(
+        each.entry == change.entry
+        or (each.mode is ChangeMode.FORGET and _order(each) > _order(change))
+        for each in history
+    )
+
+
+def _order(change: Change) -> tuple[int, ...]:
+    return tuple(map(int, change.entry.split("-")))
+
+
+def _row(seq: int, change: Change) -> dict[str, Any]:
+    return {
+        "seq": seq,
+        "subject": change.subject,
+        "entry": change.entry,
+        "at": micros(change.at),
+        "action": clean(change.action),
+        "actor": clean(change.by),
+        "mode": change.mode.value,
+        "fields": json.dumps(dict(change.set), sort_keys=True),
+        "unset": json.dumps(change.unset),
+    }
+
+
+def _change(row: Row[Any]) -> Change:
+    return Change(
+        subject=row.subject,
+        entry=row.entry,
+        at=instant(int(row.at)),
+        action=row.action,
+        by=row.actor,
+        mode=ChangeMode(row.mode),
+        set=json.loads(row.fields),
+        unset=tuple(json.loads(row.unset)),
+    )

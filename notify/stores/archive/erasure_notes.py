@@ -1,0 +1,70 @@
+"""Rebuilds the notes of erasures that Redis has lost. Functions raise ``StoreUnavailable``.
+
+The list of erasures has only proofs. The change log has the hashes of erased people and addresses,
+and the proof of a hash shows to which erasure it belongs. Dead letters that had no channel, or that
+only mentioned the person, cannot be found this way.
+"""
+
+import json
+from collections.abc import Callable, Collection, Iterator
+from datetime import datetime
+from itertools import groupby
+from typing import Final
+
+from sqlalchemy import or_, select
+
+from notify.core.directory.changes import ERASURE_MARKS, PEOPLE, ChangeMode, ErasureNote
+from notify.core.time.times import micros
+from notify.stores.archive.erasing import PrivacyStore, proof
+from notify.stores.archive.schema import CONSENT_CHANGES, ERASURES
+
+# An erasure writes its marks first and its proofs last, within so many microseconds.
+_LONGEST_ERASURE: Final = 6 * 3600 * 1_000_000
+
+
+def rebuild_notes(
+    archive: PrivacyStore,
+    period: tuple[datetime, datetime],
+    known: Collection[int],
+    examined: Callable[[int], None],
+) -> Iterator[ErasureNote]:
+    """Yields a note for each erasure of the period, unless its time is ``known``."""
+    query = select(ERASURES).where(ERASURES.c.at.between(micros(period[0]), micros(period[1])))
+    with archive.reading() as connection:
+        listed = connection.execute(query.order_by(ERASURES.c.at, ERASURES.c.seq)).all()
+    if not (rows := [each for each in listed if each.at not in known]):
+        return
+    subjects, salts = _erased_since(archive, rows[0].at - _LONGEST_ERASURE), archive.salts()
+    proved: dict[str, tuple[str, str]] = {}
+    for key in {each.partition(":")[2] for each in subjects}:
+        proved |= {proof(key, salt): (key, salt) for salt in salts}
+        examined(1)
+    for at, group in groupby(rows, lambda row: row.at):
+        own = [*group]
+        found = [proved[each.proof] for each in own if each.proof in proved]
+        # Devices and inboxes have no proofs, but were marked at the same instant as the addresses.
+        keys = {key for key, _ in found}
+        marks = {subjects.get(ERASURE_MARKS + key) for key in keys}
+        keys.update(each.partition(":")[2] for each, fields in subjects.items() if fields in marks)
+        yield ErasureNote(
+            at=at,
+            actor=own[0].actor,
+            counts={"letters": own[0].letters} | json.loads(own[0].details),
+            salt=found[0][1] if found else salts[0],
+            proofs=[each.proof for each in own],
+            keys=sorted(keys),
+            people=[key for key, _ in found if PEOPLE + key in subjects],
+            mentions=(),
+        )
+
+
+def _erased_since(archive: PrivacyStore, since: int) -> dict[str, str]:
+    """Returns the subjects of marks and of erased people, with their fields as JSON."""
+    columns = CONSENT_CHANGES.c
+    is_erasure = or_(
+        columns.subject.startswith(ERASURE_MARKS),
+        columns.subject.startswith(PEOPLE) & (columns.mode == ChangeMode.FORGET.value),
+    )
+    query = select(columns.subject, columns.fields).where(is_erasure, columns.at >= since)
+    with archive.reading() as connection:
+        return {row.subject: row.fields for row in connection.execute(query.order_by(columns.seq))}

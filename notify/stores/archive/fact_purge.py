@@ -1,0 +1,60 @@
+"""Purges the expired facts of the change log; see ``stores.directory.facts``.
+
+A cancellation outlives its expiry while an older dead letter exists, which could be replayed.
+"""
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+from typing import Final
+
+from sqlalchemy import Connection, delete, select
+
+from notify.core.directory.changes import CANCELLATIONS, FACTS
+from notify.core.time.times import instant
+from notify.stores.archive.changes import current_states, last_change, subjects_after
+from notify.stores.archive.database import Database, among
+from notify.stores.archive.letters.rows import ERASED
+from notify.stores.archive.schema import CONSENT_CHANGES, DEAD_LETTERS
+
+_PAGE: Final = 500
+
+
+def purge_facts(archive: Database, now: datetime, stop: Callable[[], bool]) -> int:
+    """Deletes the expired facts, and returns their number.
+
+    It works in short transactions, and asks ``stop`` between them.
+    """
+    letters = DEAD_LETTERS.c
+    first = select(letters.dead_at).where(letters.state != ERASED).order_by(letters.dead_at)
+    with archive.reading() as connection:
+        before = min(now, instant(connection.scalar(first.limit(1))) or now)
+    return sum(
+        _purge(archive, family, before if family == CANCELLATIONS else now, stop)
+        for family in FACTS
+    )
+
+
+def _purge(archive: Database, family: str, before: datetime, stop: Callable[[], bool]) -> int:
+    total, after = 0, ""
+    while True:
+        with archive.reading() as connection:
+            subjects = subjects_after(connection, family, after, _PAGE)
+            expired = _expired(connection, subjects, before)
+        if expired:
+            with archive.writing() as connection:
+                last_change(connection, lock=True)
+                expired = _expired(connection, expired, before)  # one may have been repeated
+                chosen = among(connection, CONSENT_CHANGES.c.subject, expired)
+                connection.execute(delete(CONSENT_CHANGES).where(chosen))
+            total += len(expired)
+        if len(subjects) < _PAGE or stop():
+            return total
+        after = subjects[-1]
+
+
+def _expired(connection: Connection, subjects: Sequence[str], before: datetime) -> list[str]:
+    return [
+        each.subject
+        for each in current_states(connection, subjects)
+        if each.fields and int(each.fields["kept_until"]) < before.timestamp()
+    ]

@@ -1,0 +1,109 @@
+"""Dismisses dead letters that an operator has decided not to send again.
+
+A dismissed letter keeps its content, and a replay can still name it. But it is no longer open: it
+needs nobody's attention, replays by filter skip it, and ``keep_open`` does not protect it.
+A replay that has already started skips it too, unless that has taken it: then it stays open.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+from sqlalchemy import Connection, Select, exists, func, select, update
+
+from notify.core.time.clock import site_now
+from notify.core.time.times import micros
+from notify.stores.archive.database import Database
+from notify.stores.archive.letters.rows import DISMISSED, OPEN
+from notify.stores.archive.letters.search import DeadLetterFilter, Search
+from notify.stores.archive.records.writing import lock_records
+from notify.stores.archive.schema import DEAD_LETTERS, REPLAY_LETTERS
+
+DISMISSED_NOTE: Final = "it was dismissed before its turn"
+_PAGE_SIZE: Final = 500
+_LOCK: Final = 0x6E6F7471  # any number that is only ours
+_REPLAYS: Final = REPLAY_LETTERS.c
+# A replay that is resumed tries again what it has failed to publish.
+_WAITS: Final = _REPLAYS.generation.is_(None) & (
+    func.coalesce(_REPLAYS.result, "failed") == "failed"
+)
+_IS_TAKEN: Final = exists().where(
+    _REPLAYS.dead_seq == DEAD_LETTERS.c.seq,
+    _REPLAYS.generation.is_not(None),
+    _REPLAYS.result.is_(None),
+)
+
+
+class InReplays(NamedTuple):
+    """How many open letters still wait in replays, and how many are already on their way."""
+
+    waiting: int
+    taken: int
+
+
+def lock_replays(connection: Connection) -> None:
+    """Keeps others from taking or dismissing letters until the transaction ends.
+
+    SQLite has one writer anyway.
+    """
+    if connection.dialect.name == "postgresql":
+        connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
+
+
+def count_dismissible(
+    archive: Database, wanted: DeadLetterFilter | Sequence[int]
+) -> dict[str, int]:
+    """Counts the open letters among the selected ones by reason, largest count first.
+
+    ``wanted`` is a filter, or the numbers of letters. Raises ``StoreUnavailable``.
+    """
+    reason, number = DEAD_LETTERS.c.reason, func.count().label("number")
+    with archive.reading() as connection:
+        query = _select_open(connection, wanted, reason, number).where(~_IS_TAKEN)
+        query = query.group_by(reason)
+        rows = connection.execute(query.order_by(number.desc(), reason))
+        return {row.reason: row.number for row in rows}
+
+
+def count_in_replays(archive: Database, wanted: DeadLetterFilter | Sequence[int]) -> InReplays:
+    """Counts those of the selected letters that replays have. Raises ``StoreUnavailable``."""
+    waits = exists().where(_REPLAYS.dead_seq == DEAD_LETTERS.c.seq, _WAITS)
+    with archive.reading() as connection:
+        query = _select_open(connection, wanted, func.count(DEAD_LETTERS.c.seq))
+        counts = (connection.scalar(query.where(each)) for each in (waits & ~_IS_TAKEN, _IS_TAKEN))
+        return InReplays(*(each or 0 for each in counts))
+
+
+def dismiss(archive: Database, wanted: DeadLetterFilter | Sequence[int]) -> int:
+    """Dismisses the open letters among the selected ones, and returns their number.
+
+    The transactions are short, so that they do not hold up the archiver. Raises
+    ``StoreUnavailable``; repeating the call dismisses the rest.
+    """
+    columns, dismissed = DEAD_LETTERS.c, 0
+    with archive.reading() as connection:
+        seqs = connection.scalars(_select_open(connection, wanted, columns.seq)).all()
+    for start in range(0, len(seqs), _PAGE_SIZE):
+        # A receipt or a replay may have closed some of them meanwhile.
+        still_open = columns.seq.in_(seqs[start : start + _PAGE_SIZE]), columns.state + "" == OPEN
+        with archive.writing() as connection:
+            lock_records(connection)
+            lock_replays(connection)
+            change = update(DEAD_LETTERS).where(*still_open, ~_IS_TAKEN).values(state=DISMISSED)
+            closed = connection.scalars(change.returning(columns.seq)).all()
+            left_out = update(REPLAY_LETTERS).where(_REPLAYS.dead_seq.in_(closed), _WAITS)
+            at = micros(site_now())
+            connection.execute(left_out.values(result=DISMISSED, note=DISMISSED_NOTE, at=at))
+            dismissed += len(closed)
+    return dismissed
+
+
+def _select_open(
+    connection: Connection, wanted: DeadLetterFilter | Sequence[int], *columns: Any
+) -> Select[Any]:
+    if isinstance(wanted, DeadLetterFilter):
+        query = Search(connection, replace(wanted, state=wanted.state or OPEN)).letters(*columns)
+    else:
+        query = select(*columns).where(DEAD_LETTERS.c.seq.in_(wanted))
+    # Written like this, the condition does not replace the index that was chosen.
+    return query.where(DEAD_LETTERS.c.state + "" == OPEN)

@@ -1,0 +1,101 @@
+"""Reads and writes the rows that ``core.storage.archive_meta`` names."""
+
+import secrets
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from sqlalchemy import Connection, delete, insert, select, text
+
+from notify.core.storage.archive_meta import CHECKPOINT, EARLIER_ARCHIVE, IDENTITY, LAST_CHANGE
+from notify.core.time.times import micros
+from notify.stores.archive.changes import last_change
+from notify.stores.archive.database import Database
+from notify.stores.archive.schema import META
+
+_ROWS: Final = select(META)
+# SQLAlchemy would compile its own form of an upsert anew for each call.
+_RAISE: Final = text(
+    "INSERT INTO meta (name, value) VALUES (:name, :value)"
+    " ON CONFLICT (name) DO UPDATE SET value = excluded.value WHERE meta.value < excluded.value"
+)
+# A lease that ends too far ahead is from a wrong clock, and counts as expired.
+_LEASE: Final = text(
+    "INSERT INTO meta (name, value) VALUES (:name, :until) ON CONFLICT (name)"
+    " DO UPDATE SET value = excluded.value WHERE meta.value NOT BETWEEN :now AND :latest"
+)
+
+
+def meta_rows(connection: Connection) -> dict[str, int]:
+    return {row.name: row.value for row in connection.execute(_ROWS)}
+
+
+def read_meta(archive: Database) -> dict[str, int]:
+    return {row.name: row.value for row in archive.query(_ROWS)}
+
+
+def raise_meta(archive: Database, values: Mapping[str, int]) -> None:
+    """Stores these values in one transaction. A row that is higher stays as it is."""
+    with archive.writing() as connection:
+        for name, value in sorted(values.items()):
+            connection.execute(_RAISE, {"name": name, "value": value})
+
+
+def delete_meta(archive: Database, name: str) -> None:
+    with archive.writing() as connection:
+        connection.execute(delete(META).where(META.c.name == name))
+
+
+@contextmanager
+def leasing(archive: Database, names: Sequence[str], duration: timedelta) -> Iterator[str | None]:
+    """Holds the first of these leases that is free, and yields its name, or None if none is.
+
+    A lease occupies no connection, and expires if its holder dies or is slow. It can therefore only
+    save work, and must protect nothing.
+    """
+    name = _take_lease(archive, names, duration)
+    try:
+        yield name
+    finally:
+        if name is not None:
+            delete_meta(archive, name)
+
+
+def _take_lease(archive: Database, names: Sequence[str], duration: timedelta) -> str | None:
+    """Tries one lease in each transaction: a refusal locks its row too, so two could deadlock."""
+    while True:
+        now, until, latest = (micros(datetime.now(UTC) + count * duration) for count in range(3))
+        with archive.writing() as connection:
+            held = {name for name, end in meta_rows(connection).items() if now <= end <= latest}
+            name = next((each for each in names if each not in held), None)
+            lease = {"name": name, "now": now, "until": until, "latest": latest}
+            if name is None or connection.execute(_LEASE, lease).rowcount:
+                return name
+
+
+def ensure_identity(archive: Database) -> dict[str, int]:
+    """Returns the rows of ``meta``, after committing an identity if there was none.
+
+    Redis must only learn a committed identity. One that is rolled back would make this archive
+    look like another.
+    """
+    if IDENTITY in (rows := read_meta(archive)):
+        return rows
+    with archive.writing() as connection:
+        last_change(connection, lock=True)
+        return identify(connection)
+
+
+def identify(connection: Connection) -> dict[str, int]:
+    """Returns the rows of ``meta``, and adds an identity if there is none.
+
+    It needs the lock on the history of changes.
+    """
+    rows = meta_rows(connection)
+    if IDENTITY not in rows:
+        # Only 0.5 and earlier stored either of these without an identity.
+        is_earlier = rows[LAST_CHANGE] or rows.get(CHECKPOINT)
+        rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
+        connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))
+    return rows

@@ -1,0 +1,288 @@
+"""Receipts in SQL: every event is a row, which waits there until its notification has a record.
+
+Receipts and records are written under one lock (``lock_records``), or under that of their
+partition. Whichever of the two comes second finds the other, however many archivers run. What a
+receipt changes in Redis is marked as due in the same transaction, and the archiver carries it out.
+"""
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, fields, replace
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
+
+from sqlalchemy import Connection, Row, bindparam, select, update
+
+from notify.core.labels import InternalLabels
+from notify.core.lifecycle.receipts import OPTIONAL_FIELDS, DeliveryReceipt, ReceiptState
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.second_tries import FIRST, is_second_try
+from notify.core.lifecycle.settlement import (
+    SharingProviders,
+    awaiting_run,
+    generation_of,
+    is_complaint,
+    provider_meant,
+    settle,
+    whom_to_suppress,
+)
+from notify.core.outcomes import Reason
+from notify.core.time.times import instant, micros
+from notify.stores.archive.columns import clean
+from notify.stores.archive.database import among, insert_rows
+from notify.stores.archive.letters.rows import DELIVERED, DISMISSED, OPEN
+from notify.stores.archive.schema import DEAD_LETTERS, NOTIFICATIONS, RECEIPTS
+
+_IDENTITY: Final = ("channel", "provider", "id", "generation", "provider_id", "state", "code")
+_FIELDS: Final = tuple(each.name for each in fields(DeliveryReceipt))
+_TIMES: Final = ("at", "received_at")
+_TEXTS: Final = tuple(
+    each.name for each in fields(DeliveryReceipt) if each.type in (str, str | None)
+)
+_get_identity: Final = attrgetter(*_IDENTITY)
+_get_fields: Final = attrgetter(*_FIELDS)
+_get_texts: Final = attrgetter(*_TEXTS)
+_MAX_TEXT: Final = 256
+_UNMATCHED: Final = select(RECEIPTS).where(RECEIPTS.c.unmatched)
+_ANY_UNMATCHED: Final = _UNMATCHED.limit(1)
+# Records by id and generation.
+_Known = Mapping[str, Mapping[int, NotificationRecord]]
+# Called with the record to which a complaint is attached.
+_OnComplaint = Callable[[NotificationRecord], None]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DueReceipt:
+    """A receipt whose effects on Redis are pending, and the record that it was matched with."""
+
+    identity: str
+    id: str
+    generation: int
+    receipt: DeliveryReceipt
+
+
+class Stray(NamedTuple):
+    """A receipt without a record. ``sent_by`` is set if it names another provider's message."""
+
+    channel: str
+    provider: str
+    sent_by: str | None
+
+
+class _Match(NamedTuple):
+    """The columns that attach a receipt to its record."""
+
+    id: str
+    generation: int
+    due: bool
+    provider: str
+
+
+def new_receipts(
+    connection: Connection, receipts: Iterable[DeliveryReceipt]
+) -> dict[str, DeliveryReceipt]:
+    """Returns the events that are not stored yet by their identity, as they will be stored."""
+    new: dict[str, DeliveryReceipt] = {}
+    for receipt in map(_storable, sorted(receipts, key=lambda each: each.received_at)):
+        new.setdefault(_identity(receipt), receipt)
+    known = select(RECEIPTS.c.identity).where(among(connection, RECEIPTS.c.identity, new))
+    for identity in connection.scalars(known).all():
+        del new[identity]
+    return new
+
+
+def _storable(receipt: DeliveryReceipt) -> DeliveryReceipt:
+    texts = _get_texts(receipt)
+    together = "".join(filter(None, texts))
+    if clean(together, _MAX_TEXT) == together:
+        return receipt
+    cleaned = (clean(text, _MAX_TEXT) for text in texts)
+    return replace(receipt, **dict(zip(_TEXTS, cleaned, strict=True)))
+
+
+def _identity(receipt: DeliveryReceipt) -> str:
+    """The hash that the repeats of an event share. It is a stored format."""
+    values = [str(each) if isinstance(each, str) else each for each in _get_identity(receipt)]
+    if receipt.refuses_marketing:  # 0.8 has not marked it, and its code tells it apart
+        receipt = replace(receipt, unsubscribe=False)
+    optional = [(name, value) for name in OPTIONAL_FIELDS if (value := getattr(receipt, name))]
+    return hashlib.sha256(ascii(values + optional).encode()).hexdigest()[:32]
+
+
+def insert_receipts(
+    connection: Connection,
+    new: Mapping[str, DeliveryReceipt],
+    known: _Known,
+    on_complaint: _OnComplaint,
+    sharing: SharingProviders,
+) -> list[NotificationRecord]:
+    """Inserts the result of ``new_receipts``, each attached to its record if that is ``known``.
+
+    Returns the records that the receipts change, which the caller must save.
+    """
+    changed, matches = _settle_all(connection, new, known, on_complaint, sharing)
+    rows = []
+    for identity, receipt in new.items():
+        match = matches.get(identity)
+        row = dict(zip(_FIELDS, _get_fields(receipt), strict=True))
+        row["at"], row["received_at"] = micros(receipt.at), micros(receipt.received_at)
+        row.update(identity=identity, state=str(receipt.state), unmatched=not match, stray=False)
+        row.update(match._asdict() if match else {"due": False})
+        rows.append(row)
+    insert_rows(connection, RECEIPTS, rows)
+    return changed
+
+
+def match_receipts(
+    connection: Connection, known: _Known, on_complaint: _OnComplaint, sharing: SharingProviders
+) -> list[NotificationRecord]:
+    """Attaches the stored, unmatched receipts of these notifications.
+
+    Returns the records that the receipts change, which the caller must save.
+    """
+    columns = RECEIPTS.c
+    if connection.execute(_ANY_UNMATCHED).first() is None:
+        return []
+    provider_ids = [*{provider_id for _, _, provider_id, _ in _ids_by_provider(known)}]
+    # Records of two partitions may have the same provider's id, and only one gets its receipt.
+    unmatched = _UNMATCHED.with_for_update()
+    waiting = {
+        row.identity: receipt_from_row(row)
+        for keys, values in ((columns.id, [*known]), (columns.provider_id, provider_ids))
+        if values
+        for row in connection.execute(unmatched.where(among(connection, keys, values)))
+    }
+    changed, matches = _settle_all(connection, waiting, known, on_complaint, sharing)
+    if matches:
+        attach = update(RECEIPTS).where(columns.identity == bindparam("key"))
+        rows = [{"key": identity, **match._asdict()} for identity, match in matches.items()]
+        connection.execute(attach.values(unmatched=False, stray=False), rows)
+    return changed
+
+
+def any_unmatched(connection: Connection, identities: Collection[str]) -> bool:
+    if not identities:
+        return False
+    query = _ANY_UNMATCHED.where(among(connection, RECEIPTS.c.identity, identities))
+    return connection.execute(query).first() is not None
+
+
+def _ids_by_provider(known: _Known) -> dict[tuple[str, str | None, str, str], str]:
+    """The ids also go by their tenant, because two accounts may get the same id from a vendor."""
+    return {
+        (each.channel, each.provider, each.provider_id, tenant): id
+        for id, generations in known.items()
+        for each in generations.values()
+        if each.provider_id
+        for tenant in ("", InternalLabels(each.labels).tenant or "")
+    }
+
+
+def _settle_all(
+    connection: Connection,
+    unmatched: Mapping[str, DeliveryReceipt],
+    known: _Known,
+    on_complaint: _OnComplaint,
+    sharing: SharingProviders,
+) -> tuple[list[NotificationRecord], dict[str, _Match]]:
+    """Returns the records that these receipts change, and the match of each receipt that has one.
+
+    A matched receipt gets the name of the provider that it concerns, whichever URL it came to. The
+    dead letter of a notification that has arrived after all is closed.
+    """
+    ids = {} if all(each.id for each in unmatched.values()) else _ids_by_provider(known)
+    found: dict[tuple[str, int], dict[str, DeliveryReceipt]] = defaultdict(dict)
+    for identity, receipt in unmatched.items():
+        others = () if receipt.tenant else sharing(receipt)
+        named = (
+            (receipt.channel, e, receipt.provider_id or "", receipt.tenant)
+            for e in (receipt.provider, *others)
+        )
+        id = receipt.id or next((ids[each] for each in named if each in ids), "")
+        if record := generation_of(receipt, known.get(id, {}).values(), others):
+            meant = provider_meant(receipt, record, others) if others else None
+            own = replace(receipt, provider=meant) if meant else receipt
+            found[id, record.generation][identity] = own
+
+    changed, matches = [], {}
+    for (id, generation), receipts in found.items():
+        before = known[id][generation]
+        in_parts = any(each.part for each in receipts.values())
+        earlier = _matched_receipts(connection, before) if in_parts else []
+        after = settle(before, [*earlier, *receipts.values()])
+        if after is not before:
+            changed.append(after)
+        closes = after.state is State.DELIVERED and after.sent_at is None
+        if closes:
+            close_letter(connection, after)
+        awaited = after.state != before.state and awaiting_run(after) is not None
+        awaited |= _concerns_second_try(before, after, known[id])
+        for identity, receipt in receipts.items():
+            due = closes or awaited or whom_to_suppress(receipt, after) is not None
+            matches[identity] = _Match(id, generation, due, receipt.provider)
+            if is_complaint(receipt):
+                on_complaint(after)
+    return changed, matches
+
+
+def close_letter(connection: Connection, delivered: NotificationRecord) -> None:
+    """Closes the dead letter of a generation that has arrived after all."""
+    letters = DEAD_LETTERS.c
+    own = letters.id == delivered.id, letters.generation == delivered.generation
+    unsent = letters.state.in_((OPEN, DISMISSED)), letters.reason != Reason.CONFLICT.value
+    connection.execute(update(DEAD_LETTERS).where(*own, *unsent).values(state=DELIVERED))
+
+
+def _concerns_second_try(
+    before: NotificationRecord,
+    after: NotificationRecord,
+    generations: Mapping[int, NotificationRecord],
+) -> bool:
+    """Whether a record's new receipts may cause a second try, stop it, or report its delivery."""
+    if after.second_try_until:
+        return State.UNDELIVERED in (before.state, after.state)
+    has_arrived = after.state is State.DELIVERED and before.state is not State.DELIVERED
+    return has_arrived and is_second_try(after, generations.get(FIRST))
+
+
+def _matched_receipts(connection: Connection, record: NotificationRecord) -> list[DeliveryReceipt]:
+    columns = RECEIPTS.c
+    own = columns.id == record.id, columns.generation == record.generation, ~columns.unmatched
+    return [*map(receipt_from_row, connection.execute(select(RECEIPTS).where(*own)))]
+
+
+def release_receipts(connection: Connection, record: NotificationRecord) -> None:
+    """Takes back the early receipts of a record that went to an earlier use of its id."""
+    columns = RECEIPTS.c
+    early = columns.id == record.id, columns.received_at >= micros(record.created_at)
+    connection.execute(update(RECEIPTS).where(*early).values(unmatched=True, due=False))
+
+
+def other_senders(connection: Connection, strays: Collection[Row[Any]]) -> list[Stray]:
+    """Finds, for rows of unmatched receipts, the other provider that sent what each one names."""
+    records, senders = NOTIFICATIONS.c, {}
+    query = select(records.id, records.provider_id, records.channel, records.provider).where(
+        records.state != State.WAITING.value, records.provider.is_not(None)
+    )
+    for name, values in (
+        ("id", {each.id for each in strays if each.id}),
+        ("provider_id", {each.provider_id for each in strays if not each.id}),
+    ):
+        theirs = among(connection, records[name], values), records[name].is_not(None)
+        for row in connection.execute(query.where(*theirs)) if values else ():
+            senders[row.channel, name, getattr(row, name)] = row.provider
+    found = []
+    for each in strays:
+        named = ("id", each.id) if each.id else ("provider_id", each.provider_id)
+        sender = senders.get((each.channel, *named))
+        found.append(
+            Stray(each.channel, each.provider, None if sender == each.provider else sender)
+        )
+    return found
+
+
+def receipt_from_row(row: Row[Any]) -> DeliveryReceipt:
+    values = {name: getattr(row, name) for name in _FIELDS}
+    values |= {name: instant(values[name]) for name in _TIMES}
+    return DeliveryReceipt(**values | {"state": ReceiptState(row.state)})

@@ -1,0 +1,349 @@
+"""Counts and finds the descendants of a broadcast or an event, also through digests.
+
+Every query starts from one range of an index, and reaches the rest by key. Its cost so grows with
+the family, and not with the archive. Functions raise ``StoreUnavailable``.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from functools import cache
+from typing import Any, Final
+
+from sqlalchemy import (
+    JSON,
+    ColumnElement,
+    Connection,
+    Select,
+    bindparam,
+    case,
+    cast,
+    false,
+    func,
+    select,
+    true,
+    union_all,
+)
+
+from notify.core.channels import CHANNELS
+from notify.core.deadletter import DeadLetter
+from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS
+from notify.core.outcomes import Reason
+from notify.core.time.times import micros
+from notify.stores.archive.columns import clean
+from notify.stores.archive.database import Database, among
+from notify.stores.archive.letters.rows import OPEN, REPLAYED, from_row
+from notify.stores.archive.records.digest_items import select_links
+from notify.stores.archive.records.listing import table_of_names
+from notify.stores.archive.records.results import preview_results
+from notify.stores.archive.records.rows import STATES, label_key, record_from_row
+from notify.stores.archive.schema import (
+    DEAD_LETTERS,
+    ERASURES,
+    LABELS,
+    NOTIFICATION_LABELS,
+    NOTIFICATIONS,
+)
+
+StateCounts = Counter[tuple[str, str | None]]
+"""Numbers by channel and state. The state is None if the latest generation has no record."""
+
+_RECORDS: Final = NOTIFICATIONS.c
+_INDEX: Final = NOTIFICATION_LABELS.c
+_LETTERS: Final = DEAD_LETTERS.c
+# Written like this, they fit none of the indexes that span all families.
+_LATEST: Final = func.coalesce(_RECORDS.latest, false())
+_STATE: Final = _RECORDS.state + ""
+_IS_CONFLICT: Final = _LETTERS.reason + "" == str(Reason.CONFLICT)
+# For a large family, PostgreSQL would rather read whole tables.
+_BY_KEY_ONLY: Final = """
+SELECT set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true),
+       set_config('enable_seqscan', 'off', true), set_config('join_collapse_limit', '1', true)
+"""
+
+
+def count_descendants(archive: Database, id: str) -> StateCounts:
+    """Counts all but the digests. One whose id was taken has no record, and counts as failed."""
+    with _reading(archive) as connection:
+        counts = _count_labelled(connection, id)
+        if _has_digests(connection, id):
+            counts += _count_in_digests(connection, id)
+    for channel, number in count_taken(archive, id).items():
+        counts[channel, State.FAILED.value] += number
+    return +counts
+
+
+def _count_in_digests(connection: Connection, id: str) -> StateCounts:
+    counts, keys = StateCounts(), (_INDEX.state, _INDEX.channel)
+    letter = select(_letter_state()).select_from(NOTIFICATIONS).where(_RECORDS.seq == _INDEX.seq)
+    of_dead = case((_INDEX.state.in_(DEAD_STATES), letter.scalar_subquery()))
+    numbers = func.count(), func.count().filter(of_dead == REPLAYED)
+    query = _digests_messages(id).add_columns(*keys, *numbers).group_by(*keys)
+    for state, channel, number, replayed in connection.execute(query):
+        counts.update({(channel, state): number - replayed, (channel, None): replayed})
+    return counts
+
+
+def _has_digests(connection: Connection, id: str) -> bool:
+    return connection.execute(select_links(id).limit(1)).first() is not None
+
+
+def _may_have_conflicts(connection: Connection, id: str) -> bool:
+    return _has_digests(connection, id) or _may_have_letter(
+        connection, id, "reason", Reason.CONFLICT
+    )
+
+
+def _may_have_letter(connection: Connection, id: str, column: str, value: str) -> bool:
+    """Whether any letter with this value is from the time in which the family's letters arose.
+
+    Replays and conflicts are rare, so these three lookups mostly spare reading all its letters.
+    """
+    parameters = {"id": clean(id), "value": str(value)}
+    return connection.scalar(_first_letter_with(column), parameters) is not None
+
+
+@cache
+def _first_letter_with(column: str) -> Select[Any]:
+    own = LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == bindparam("id")
+    first, last = (
+        select(end(LABELS.c.dead_at)).where(*own).scalar_subquery() for end in (func.min, func.max)
+    )
+    wanted = _LETTERS[column] == bindparam("value"), _LETTERS.dead_at.between(first, last)
+    return select(_LETTERS.dead_at).where(*wanted).limit(1)
+
+
+def _count_labelled(connection: Connection, id: str) -> StateCounts:
+    """Counts each state and channel as a range of the index, which is much faster than grouping."""
+    rows = connection.execute(
+        _count_ranges(), {"id": clean(id), "label": label_key(BROADCAST_LABEL, id)}
+    )
+    counts = +StateCounts({(channel, state): number for channel, state, number in rows})
+    if _may_have_letter(connection, id, "state", REPLAYED):
+        replayed = select(_RECORDS.channel, _RECORDS.state, func.count(_RECORDS.seq.distinct()))
+        replayed = replayed.select_from(LABELS).join(
+            DEAD_LETTERS, _LETTERS.seq == LABELS.c.dead_seq
+        )
+        replayed = replayed.join(NOTIFICATIONS, _RECORDS.id == _LETTERS.id + "").where(
+            *(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id)),
+            *(_LETTERS.state + "" == REPLAYED, ~_IS_CONFLICT, _LETTERS.id != clean(id)),
+            *(_LATEST, _RECORDS.generation == _LETTERS.generation, _STATE.in_(DEAD_STATES)),
+        )
+        for channel, state, number in connection.execute(
+            replayed.group_by(_RECORDS.channel, _RECORDS.state)
+        ):
+            counts.update({(channel, state): -number, (channel, None): number})
+    return counts
+
+
+@cache
+def _count_ranges() -> Select[Any]:
+    """Selects each channel and state, with the number of records that have the parent's label."""
+    states, channels = table_of_names(STATES), table_of_names(CHANNELS)
+    state, channel = states.c.name, channels.c.name
+    entries = select(func.count()).where(
+        _INDEX.label == bindparam("label"),
+        _INDEX.state == state,
+        _INDEX.channel == channel,
+    )
+    parent = select(func.count()).where(
+        _RECORDS.id == bindparam("id"), _LATEST, state == _STATE, _RECORDS.channel == channel
+    )
+    number = entries.scalar_subquery() - parent.scalar_subquery()
+    return select(channel, state, number).select_from(states.join(channels, true()))
+
+
+def count_taken(archive: Database, id: str) -> Counter[str]:
+    """Counts by channel the descendants whose ids unrelated notifications have."""
+    with _reading(archive) as connection:
+        if not _may_have_conflicts(connection, id):
+            return Counter()
+        taken = _conflicts(id, _LETTERS.channel, _LETTERS.id).distinct().subquery().c.channel
+        rows = connection.execute(select(taken, func.count()).group_by(taken))
+        return Counter({row[0]: row[1] for row in rows})
+
+
+def count_digests(archive: Database, id: str) -> Counter[str | None]:
+    """Counts by state the digests that have one of a broadcast's runs."""
+    links = _links(id)
+    state = select(_RECORDS.state).where(_RECORDS.id == links.c.digest, _LATEST).scalar_subquery()
+    states = select(state.label("state")).select_from(links).subquery().c.state
+    with _reading(archive) as connection:
+        rows = connection.execute(select(states, func.count()).group_by(states))
+        return Counter({row[0]: row[1] for row in rows})
+
+
+def descendant_ids(archive: Database, id: str) -> list[str]:
+    """Returns the ids outside digests, also those that were taken. For a small family."""
+    recorded = _labelled(id).join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq)
+    queries = recorded.add_columns(_RECORDS.id), _conflicts(id, _LETTERS.id)
+    with _reading(archive) as connection:
+        return sorted({each for query in queries for each in connection.scalars(query)})
+
+
+def open_failures(
+    archive: Database, id: str, *, limit: int, cancelled_at: datetime | None = None
+) -> list[NotificationRecord]:
+    """Returns descendants that have failed unintentionally, and whose dead letter is not closed.
+
+    Of a family that was cancelled, these are only the ones that were replayed afterwards.
+    """
+    reason, states = func.coalesce(_RECORDS.reason, ""), (*FAILED_STATES, State.SKIPPED)
+    is_open = (
+        _STATE.in_(FAILED_STATES) | (_STATE.in_(states) & (reason == str(Reason.UNREACHABLE))),
+        reason.not_in([*map(str, INTENDED_REASONS)]),
+        func.coalesce(_letter_state(), OPEN) == OPEN,
+    )
+    own, *_ = sources = _in_states(id, states)
+    if cancelled_at:
+        sources = [own.where(_INDEX.created_at >= micros(cancelled_at), _RECORDS.generation > 1)]
+    return _first_records(archive, [each.where(*is_open) for each in sources], limit)
+
+
+def _in_states(id: str, states: Collection[State]) -> list[Select[Any]]:
+    """The records outside digests, those of the digests, and those of the digests' messages."""
+    own, of_digests = (
+        each.join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq).where(state.in_(states))
+        for each, state in (
+            (_labelled(id), _INDEX.state),
+            # If PostgreSQL knew how rare failures are, it would start from all of them.
+            (_digests_messages(id), _INDEX.state + ""),
+        )
+    )
+    return [own, _carrying_digests(id).where(_STATE.in_(states)), of_digests]
+
+
+def open_concerns(
+    archive: Database, id: str, keep_sent: float, *, limit: int
+) -> tuple[list[NotificationRecord], bool]:
+    """Returns the ``Judgment.concerns`` of a broadcast's runs whose dead letters are not closed.
+
+    Also returns whether records that 0.5 or earlier has stored still lack their results.
+    """
+    runs = NOTIFICATIONS.alias("runs")
+    named = runs.c.result_concerns
+    if archive.dialect == "sqlite":
+        ids = func.json_each(named).table_valued("value")
+    else:
+        ids = func.json_array_elements_text(cast(named, JSON)).table_valued("value")
+    with _reading(archive) as connection:
+        judged, is_unfilled = preview_results(connection, keep_sent)
+        fresh = {run.seq: new.concerns for run, new in judged if run.parent == id}
+        is_fresh = among(connection, _RECORDS.id, [clean(e) for own in fresh.values() for e in own])
+    stored = select().select_from(runs).join(ids, true())
+    stored = stored.join(NOTIFICATIONS, _RECORDS.id == ids.c.value).order_by(runs.c.seq)
+    stored = stored.where(
+        runs.c.result_broadcast == label_key(BROADCAST_LABEL, id),
+        named.is_not(None),
+        runs.c.seq.not_in(fresh),
+    )
+    is_open = _LATEST, func.coalesce(_letter_state(), OPEN) == OPEN
+    sources = [each.where(*is_open) for each in (stored, select().where(is_fresh))]
+    found = sorted(_first_records(archive, sources, limit), key=lambda each: each.id)
+    # An unrelated notification may have taken a message's id, which ``open_conflicts`` reports.
+    return [each for each in found if _may_descend(each, id)], is_unfilled
+
+
+def _may_descend(record: NotificationRecord, id: str) -> bool:
+    labels = InternalLabels(record.labels)
+    return labels.origin == id or labels.of_digest
+
+
+def _first_records(
+    archive: Database, sources: list[Select[Any]], limit: int
+) -> list[NotificationRecord]:
+    found: list[NotificationRecord] = []
+    with _reading(archive) as connection:
+        for source in sources:
+            query = source.add_columns(NOTIFICATIONS).limit(limit - len(found))
+            found += map(record_from_row, connection.execute(query))
+    return found
+
+
+def open_conflicts(archive: Database, id: str, *, limit: int) -> list[DeadLetter]:
+    """Like ``open_failures``, for the descendants whose ids were taken."""
+    with _reading(archive) as connection:
+        if not _may_have_conflicts(connection, id):
+            return []
+        letters = _conflicts(id, *_LETTERS).subquery()
+        query = select(letters).where(letters.c.state + "" == OPEN).limit(limit)
+        return [from_row(row._asdict()).letter for row in connection.execute(query)]
+
+
+def erased_since(archive: Database, time: datetime) -> bool:
+    """Whether anybody has been erased since then, which deletes their records."""
+    with archive.reading() as connection:
+        last = connection.scalar(select(ERASURES.c.at).order_by(ERASURES.c.seq.desc()).limit(1))
+    return last is not None and last >= micros(time)
+
+
+@contextmanager
+def _reading(archive: Database) -> Iterator[Connection]:
+    with archive.reading() as connection:
+        if archive.dialect == "postgresql":
+            connection.exec_driver_sql(_BY_KEY_ONLY)
+        yield connection
+
+
+def _labelled(id: str) -> Select[Any]:
+    """The index's entries of the descendants outside digests. The parent has their label too."""
+    parent = NOTIFICATIONS.alias().c
+    is_other = _INDEX.seq.not_in(select(parent.seq).where(parent.id == clean(id)))
+    entries = select().select_from(NOTIFICATION_LABELS)
+    return entries.where(_INDEX.label == label_key(BROADCAST_LABEL, id), is_other)
+
+
+def _links(id: str) -> Any:
+    return select_links(id).where(_RECORDS.state != str(State.CANCELLED)).subquery()
+
+
+def _carrying_digests(id: str) -> Select[Any]:
+    """The records of the digests that have kept the broadcast's item to their end."""
+    links = _links(id)
+    digests = select().select_from(links).join(NOTIFICATIONS, _RECORDS.id == links.c.digest)
+    return digests.where(_LATEST, links.c.digest_missed == "")
+
+
+def _digests_messages(id: str) -> Select[Any]:
+    """The index's entries of the digests' messages that were rendered with the broadcast's item."""
+    links = _links(id)
+    entries = select().select_from(links)
+    entries = entries.join(NOTIFICATION_LABELS, _INDEX.label == links.c.digest_label)
+    missed = links.c.digest_missed
+    return entries.where(
+        (missed == "") | ~("," + missed + ",").contains("," + _INDEX.channel + ",")
+    )
+
+
+def _letter_state() -> ColumnElement[str]:
+    """The state of the dead letter of the enclosing query's record, or NULL."""
+    own = _LETTERS.id == _RECORDS.id, _LETTERS.generation == _RECORDS.generation, ~_IS_CONFLICT
+    return select(func.max(_LETTERS.state + "")).where(*own).scalar_subquery()
+
+
+def _conflicts(id: str, *columns: Any) -> Select[Any]:
+    """Selects from the dead letters of the descendants whose ids unrelated notifications have."""
+    links = _links(id)
+    own = select(*columns).select_from(LABELS)
+    own = own.where(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id))
+    of_digests = select(*columns).select_from(links)
+    # With a constant name, SQLite would start from the letters of all runs.
+    name = case((links.c.digest != "", RUN_LABEL))
+    named = (LABELS.c.name == name) & (LABELS.c.value == links.c.digest)
+    parts = []
+    for query, label in (
+        (own, label_key(BROADCAST_LABEL, id)),
+        (of_digests.join(LABELS, named), links.c.digest_label),
+    ):
+        # If the id's record is of this family, the letter is only a differing copy.
+        related = select(func.count()).select_from(NOTIFICATIONS)
+        related = related.join(NOTIFICATION_LABELS, _INDEX.seq == _RECORDS.seq)
+        related = related.where(_RECORDS.id == _LETTERS.id, _INDEX.label + 0 == label)
+        letters = query.join(DEAD_LETTERS, _LETTERS.seq == LABELS.c.dead_seq)
+        parts.append(
+            letters.where(_IS_CONFLICT, _LETTERS.id != clean(id), related.scalar_subquery() == 0)
+        )
+    return union_all(*parts).subquery().select()

@@ -1,0 +1,171 @@
+"""The link between a digest and its items, with lookups in both directions.
+
+The link is a few columns of the item's record, so it is purged, erased and copied with that record.
+They are derived from the histories of the item and the digest, whichever is written last. 0.4 and
+earlier left them empty, and ``link_remaining`` fills them.
+
+Functions raise ``StoreUnavailable``.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any, Final
+
+from sqlalchemy import ColumnElement, Connection, Select, case, func, select
+
+from notify.core.family import (
+    departed_items,
+    joined_digest,
+    message_channel,
+    message_id,
+    messages_without,
+    moved_to,
+)
+from notify.core.kinds import Kind
+from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.workflows.inbox import INBOX_CHANNEL
+from notify.stores.archive.columns import clean
+from notify.stores.archive.database import Database, among, update_rows
+from notify.stores.archive.records.rows import MAX_TEXT, label_key, record_from_row
+from notify.stores.archive.records.turns import NeedsAllPartitions, current_turn
+from notify.stores.archive.schema import DEAD_LETTERS, INBOX_ITEMS, NOTIFICATIONS, UNLINKED
+
+_RECORDS: Final = NOTIFICATIONS.c
+_PAGE: Final = 1000
+
+
+def items_of(archive: Database, digest: str, limit: int | None = None) -> list[NotificationRecord]:
+    """Returns a digest's items, newest first. Those that were taken out of it are cancelled."""
+    query = select(NOTIFICATIONS).where(_RECORDS.digest == clean(digest))
+    query = query.order_by(_RECORDS.created_at.desc()).limit(limit)
+    with archive.reading() as connection:
+        # In this order, one that is linked meanwhile is not missed.
+        found = {each.id: each for each in _unlinked_items(connection, digest)}
+        found |= {row.id: record_from_row(row) for row in connection.execute(query)}
+    return sorted(found.values(), key=lambda each: each.created_at, reverse=True)[:limit]
+
+
+def _unlinked_items(connection: Connection, digest: str) -> list[NotificationRecord]:
+    """Returns the digest's items that ``link_remaining`` has not reached, from its person's
+    runs."""
+    if connection.execute(_select_unlinked(1)).first() is None:
+        return []
+    person = connection.scalar(select(_RECORDS.recipient_key).where(_RECORDS.id == clean(digest)))
+    query = select(NOTIFICATIONS).where(_RECORDS.recipient_key == (person or ""), UNLINKED)
+    runs = map(record_from_row, connection.execute(query))
+    return [each for each in runs if joined_digest(each.id, each.attempts) == digest]
+
+
+def digests_of(archive: Database, items: Collection[str]) -> dict[str, str]:
+    """Returns the digest that each of these runs is in, or was taken out of, if any."""
+    with archive.reading() as connection:
+        query = select(_RECORDS.id, _RECORDS.digest).where(among(connection, _RECORDS.id, items))
+        return {id: digest for id, digest in connection.execute(query) if digest}
+
+
+def digests_of_broadcast(
+    archive: Database, id: str, *, after: str = "", limit: int = _PAGE
+) -> list[str]:
+    """Like ``digests_of``, for a broadcast's runs: one page, in the order of the digests' ids."""
+    query = select(_RECORDS.digest).where(_is_of_broadcast(id), _RECORDS.digest > after)
+    with archive.reading() as connection:
+        return [*connection.scalars(query.order_by(_RECORDS.digest).limit(limit))]
+
+
+def select_links(broadcast: str) -> Select[Any]:
+    """Selects the links of a broadcast's items from an index. No two of them share a digest."""
+    # As expressions they fit no index, so that a join has to begin with the links.
+    columns = (
+        func.coalesce(_RECORDS.digest, "").label("digest"),
+        (_RECORDS.digest_label + 0).label("digest_label"),
+        _RECORDS.digest_missed,
+    )
+    return select(*columns).where(_is_of_broadcast(broadcast))
+
+
+def _is_of_broadcast(id: str) -> ColumnElement[bool]:
+    return _RECORDS.digest_broadcast == label_key(BROADCAST_LABEL, id)
+
+
+def has_no_needed_link() -> ColumnElement[bool]:
+    """Returns the condition that a record has no link to a digest that is still needed.
+
+    False for an item whose digest has a dead letter or an inbox item. Cancelling and withdrawing
+    find those through the link.
+    """
+    digest, letter = _RECORDS.digest, DEAD_LETTERS.c.id
+    own, of_messages, in_inbox = (
+        select(func.count()).where(each).correlate(NOTIFICATIONS).scalar_subquery()
+        for each in (
+            letter == digest,
+            letter.between(digest + ":", digest + ";"),
+            INBOX_ITEMS.c.id == digest + message_id("", INBOX_CHANNEL),
+        )
+    )
+    return case((digest != "", own + of_messages + in_inbox), else_=0) == 0
+
+
+def link_written(connection: Connection, records: Iterable[NotificationRecord]) -> None:
+    """Updates the links that these records bear on. The caller has locked and written them."""
+    ids = set[str]()
+    for record in records:
+        if record.kind is Kind.RUN and joined_digest(record.id, record.attempts):
+            ids.add(record.id)
+        elif record.kind is Kind.DIGEST and (items := departed_items(record.attempts)):
+            if current_turn(connection):  # the items are in other partitions
+                raise NeedsAllPartitions
+            ids.update(map(clean, items))
+    if ids:
+        _link(connection, select(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids)))
+
+
+def any_unlinked(archive: Database) -> bool:
+    with archive.reading() as connection:
+        return connection.execute(_select_unlinked(1)).first() is not None
+
+
+def link_remaining(connection: Connection) -> None:
+    """Links a page of the items that 0.4 or earlier has stored. The caller has the lock."""
+    _link(connection, _select_unlinked(_PAGE))
+
+
+def _select_unlinked(limit: int) -> Select[Any]:
+    return select(NOTIFICATIONS).where(UNLINKED).order_by(_RECORDS.changed_at.desc()).limit(limit)
+
+
+def _link(connection: Connection, query: Select[Any]) -> None:
+    items = {row.seq: record_from_row(row) for row in connection.execute(query) if row.latest}
+    digests = {seq: joined_digest(item.id, item.attempts) or "" for seq, item in items.items()}
+    rows = []
+    while digests:  # Each further round follows a split.
+        digests = {seq: clean(id, MAX_TEXT) for seq, id in digests.items()}
+        histories, parts = _histories(connection, {*digests.values()}), {}
+        for seq, id in digests.items():
+            if part := moved_to(items[seq].id, id, histories[id]):
+                parts[seq] = part
+            else:
+                rows.append({"seq": seq} | _columns(items[seq], id, histories[id]))
+        digests = parts
+    update_rows(connection, NOTIFICATIONS, rows)
+
+
+def _histories(connection: Connection, ids: Collection[str]) -> dict[str, list[dict[str, Any]]]:
+    query = select(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids))
+    histories: dict[str, list[dict[str, Any]]] = defaultdict(list)
+    for row in connection.execute(query.order_by(_RECORDS.generation)):
+        histories[row.id] += record_from_row(row).attempts
+    return histories
+
+
+def _columns(
+    item: NotificationRecord, digest: str, history: Sequence[dict[str, Any]]
+) -> dict[str, Any]:
+    broadcast = digest and InternalLabels(item.labels).origin
+    missed = {*map(message_channel, messages_without(item.id, history))}
+    return {
+        "digest": digest,
+        "digest_label": label_key(RUN_LABEL, digest),
+        "digest_broadcast": label_key(BROADCAST_LABEL, broadcast) if broadcast else None,
+        "digest_missed": clean(",".join(sorted(missed)), MAX_TEXT),
+    }

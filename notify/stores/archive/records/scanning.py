@@ -1,0 +1,71 @@
+"""A recovery's queries of records and their dead letters. Functions raise ``StoreUnavailable``."""
+
+from collections.abc import Collection, Iterable, Iterator
+from datetime import datetime
+from typing import Final, NamedTuple
+
+from sqlalchemy import select, update
+
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.outcomes import Reason
+from notify.core.time.times import micros
+from notify.stores.archive.database import Database, among
+from notify.stores.archive.letters.rows import DISMISSED, OPEN, REPLAYED
+from notify.stores.archive.records.rows import record_from_row
+from notify.stores.archive.schema import DEAD_LETTERS, NOTIFICATIONS
+
+_PAGE: Final = 500
+_RECORDS: Final = NOTIFICATIONS.c
+
+
+class LetterStanding(NamedTuple):
+    content_hash: str
+    state: str
+
+
+def latest_records(archive: Database, since: datetime) -> Iterator[list[NotificationRecord]]:
+    """Yields pages of the latest generations that have changed since then, the last change
+    first."""
+    page = query = select(NOTIFICATIONS).order_by(_RECORDS.change.desc()).limit(_PAGE)
+    oldest = micros(since)
+    while True:
+        with archive.reading() as connection:
+            rows = connection.execute(page).all()
+        if not rows:
+            return
+        yield [record_from_row(row) for row in rows if row.latest and row.changed_at >= oldest]
+        page = query.where(_RECORDS.change < rows[-1].change)
+
+
+def has_open_records(archive: Database, since: datetime, until: datetime) -> bool:
+    """Whether a record of that period is waiting, or may have children that are."""
+    query = select(_RECORDS.seq).where(
+        _RECORDS.changed_at.between(micros(since), micros(until)),
+        _RECORDS.state.in_((State.WAITING.value, State.ROUTED.value)),
+    )
+    with archive.reading() as connection:
+        return connection.scalar(query.limit(1)) is not None
+
+
+def letter_summaries(
+    archive: Database, ids: Collection[str]
+) -> dict[tuple[str, int], LetterStanding]:
+    """Returns the dead letters of these ids, by id and generation. A conflict is another's."""
+    letters = DEAD_LETTERS.c
+    query = select(*letters["id", "generation", "digest", "state", "reason"])
+    with archive.reading() as connection:
+        return {
+            (row.id, row.generation): LetterStanding(row.digest or "", row.state)
+            for row in connection.execute(query.where(among(connection, letters.id, ids)))
+            if row.reason != Reason.CONFLICT
+        }
+
+
+def close_replayed_letters(archive: Database, records: Iterable[NotificationRecord]) -> None:
+    """Marks the dead letters of these records' earlier generations as replayed."""
+    letters = DEAD_LETTERS.c
+    unreplayed = (letters.state + "").in_((OPEN, DISMISSED)), letters.reason != str(Reason.CONFLICT)
+    with archive.writing() as connection:
+        for each in (record for record in records if record.generation > 1):
+            earlier = letters.id == each.id, letters.generation < each.generation, *unreplayed
+            connection.execute(update(DEAD_LETTERS).where(*earlier).values(state=REPLAYED))

@@ -1,0 +1,276 @@
+"""Finds records by a filter, one page at a time."""
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from typing import Any, Final
+
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    Select,
+    exists,
+    false,
+    func,
+    select,
+    tuple_,
+    union_all,
+)
+
+from notify.core.channels import CHANNELS, PHONE_CHANNELS, has_phone_numbers
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.time.times import instant, micros
+from notify.errors import InvalidInput
+from notify.formats.recipients import channel_of, hash_recipient
+from notify.stores.archive.columns import clean
+from notify.stores.archive.records.listing import (
+    Criterion,
+    Listing,
+    ListPosition,
+    select_positions,
+    was_clicked,
+)
+from notify.stores.archive.records.rows import CHANGES, MAX_TEXT, STATES, label_key, record_from_row
+from notify.stores.archive.schema import META, NOTIFICATION_LABELS, NOTIFICATIONS
+
+_EXACT_FIELDS: Final = (
+    "id",
+    "recipient_key",
+    "provider",
+    "provider_id",
+    "channel",
+    "template",
+)
+# Written like this, it fits none of the indexes for lists, for a query that needs another one.
+_LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
+_PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
+_BAD_CURSOR: Final = "must be what the previous page gave as next"
+_CHANGE_CURSOR: Final = re.compile(r"[0-9]{0,18}")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordFilter:
+    """Selects the records that match all given fields, with ``since <= created_at < until``.
+
+    An id is listed once, as its latest generation. A recipient gets the latest that was addressed
+    to them, and a ``provider_id`` the one that has it. A phone number must be in E.164 form.
+    ``application`` selects the ids that begin with that name and a colon.
+
+    The newest come first, and ``cursor`` is the previous page's ``next``. With ``changed_after``,
+    which is "0" at first and then the previous ``next``, they come in the order of their changes.
+    """
+
+    id: str | None = None
+    recipient: str | None = None
+    recipient_key: str | None = None
+    with_runs_of: Sequence[str] = ()
+    """A lookup also lists the runs of the people with these hashes."""
+    with_addresses: Sequence[str] = ()
+    """A lookup also lists what was sent to the addresses with these hashes."""
+    provider: str | None = None
+    provider_id: str | None = None
+    state: State | Collection[State] | None = None
+    result: Result | Collection[Result] | None = None
+    """Selects the runs with this result, or with one of these."""
+    clicked: bool | None = None
+    channel: str | None = None
+    template: str | None = None
+    labels: Mapping[str, str] | Sequence[tuple[str, str]] = ()
+    application: str | None = None
+    since: datetime | None = None
+    until: datetime | None = None
+    changed_after: str | None = None
+    limit: int = 50
+    cursor: str | None = None
+    hide_internal: bool = False
+    """Leaves Notify's own callbacks and heartbeats out of a list. Lookups ignore it."""
+    bounded: bool = False
+    """Limits the work for one page of a list, which may then be short although more follow."""
+
+    @property
+    def states(self) -> list[State]:
+        """The states of which a record must have one; empty if any will do."""
+        return [self.state] if isinstance(self.state, str) else sorted(set(self.state or ()))
+
+    @property
+    def results(self) -> list[Result]:
+        """The results of which a record must have one; empty if it needs none."""
+        return [self.result] if isinstance(self.result, str) else sorted(set(self.result or ()))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordPage:
+    """A page of records. ``next`` is None on the last page. A list of changes has no last page."""
+
+    records: list[NotificationRecord] = field(default_factory=list)
+    next: str | None = None
+    searched_to: datetime | None = None
+    """Where a bounded search stopped, if it did so before the page was full."""
+
+
+def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
+    """Returns one page. Raises ``InvalidInput`` for a cursor that no page has given."""
+    if wanted.changed_after is not None:
+        return _changes(connection, wanted)
+    horizon = None
+    if _is_lookup(wanted):
+        keys = dict.fromkeys((*wanted.with_runs_of, *wanted.with_addresses, *_twin_keys(wanted)))
+        others = (replace(wanted, recipient=None, recipient_key=key) for key in keys)
+        parts = [*map(_select_lookup, (wanted, *others))]
+    else:
+        parts, horizon = select_positions(
+            connection, _listing(wanted), limit=wanted.limit + 1, bounded=wanted.bounded
+        )
+    rows = connection.execute(_select_newest(parts, wanted.limit + 1)).all() if parts else []
+    records = [*map(record_from_row, rows[: wanted.limit])]
+    if len(rows) > wanted.limit:
+        last = rows[wanted.limit - 1]
+        return RecordPage(records=records, next=f"{last.created_at}_{last.seq}")
+    if horizon:
+        following = f"{horizon[0]}_{horizon[1]}"
+        return RecordPage(records=records, next=following, searched_to=instant(horizon[0]))
+    return RecordPage(records=records)
+
+
+def _twin_keys(wanted: RecordFilter) -> list[str]:
+    """Returns the hashes that the filter's recipient has on other channels, if it is a number."""
+    if (number := wanted.recipient) is None or wanted.channel is not None:
+        return []
+    channel = channel_of(number)
+    others = PHONE_CHANNELS if has_phone_numbers(channel) else ()
+    return [hash_recipient(each, number) for each in others if each != channel]
+
+
+def cursor_before(time: datetime) -> str:
+    """Returns the cursor of the page that begins with the newest record before this time."""
+    return f"{micros(time)}_0"
+
+
+def cursor_time(wanted: RecordFilter) -> datetime | None:
+    """Returns the time at which the filter's page begins. Raises ``InvalidInput``."""
+    position = _cursor_position(wanted)
+    try:
+        return instant(position[0]) if position else None
+    except OverflowError:
+        raise InvalidInput(_BAD_CURSOR, field="cursor") from None
+
+
+def _cursor_position(wanted: RecordFilter) -> ListPosition | None:
+    if wanted.cursor is None:
+        return None
+    if not (last := _PAGE_CURSOR.fullmatch(wanted.cursor)):
+        raise InvalidInput(_BAD_CURSOR, field="cursor")
+    return int(last[1]), int(last[2])
+
+
+def _select_lookup(wanted: RecordFilter) -> Select[Any]:
+    """Selects the positions of a page, and of one row more."""
+    columns = NOTIFICATIONS.c
+    query = select(columns.created_at, columns.seq)
+    query = query.where(*_conditions(wanted), *_within(columns.created_at, wanted))
+    if position := _cursor_position(wanted):
+        query = query.where(tuple_(columns.created_at, columns.seq) < position)
+    return query.order_by(columns.created_at.desc(), columns.seq.desc()).limit(wanted.limit + 1)
+
+
+def _listing(wanted: RecordFilter) -> Listing:
+    criteria: list[Criterion] = [
+        (name, clean(value, MAX_TEXT))
+        for name in ("application", "template", "provider")
+        if (value := getattr(wanted, name)) is not None
+    ]
+    if wanted.clicked is not None:
+        criteria.append(("clicked", wanted.clicked))
+    # No record has the number -1, so these positions lie just before all records of their time.
+    since, until = ((micros(at), -1) if at else None for at in (wanted.since, wanted.until))
+    return Listing(
+        states=wanted.states or STATES,
+        results=wanted.results,
+        channels=CHANNELS if wanted.channel is None else [clean(wanted.channel, MAX_TEXT)],
+        criteria=[*criteria, *(("label", key) for key in _label_keys(wanted))],
+        hide_internal=wanted.hide_internal,
+        after=since,
+        before=min(filter(None, (until, _cursor_position(wanted))), default=None),
+    )
+
+
+def _select_newest(parts: Sequence[Select[Any]], limit: int) -> Select[Any]:
+    """Merges queries for positions, and selects the records at the newest of them."""
+    columns = NOTIFICATIONS.c
+    merged = union_all(*(part.subquery().select() for part in parts)).subquery().c
+    newest = select(merged.seq).order_by(merged.created_at.desc(), merged.seq.desc())
+    page = select(NOTIFICATIONS).where(columns.seq.in_(newest.limit(limit)))
+    return page.order_by(columns.created_at.desc(), columns.seq.desc())
+
+
+def _label_keys(wanted: RecordFilter) -> list[int]:
+    return [label_key(*each) for each in dict(wanted.labels).items()]
+
+
+def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
+    """Returns the records that have changed since the filter's cursor, in that order."""
+    columns, after = NOTIFICATIONS.c, wanted.cursor or wanted.changed_after or "0"
+    last = connection.execute(select(META.c.value).where(CHANGES)).scalar_one()
+    # A cursor from the future is that of another archive, or from before a backup was restored.
+    if not _CHANGE_CURSOR.fullmatch(after) or int(after) > last:
+        raise InvalidInput(
+            "must be 0, or what the previous page gave as next", field="changed_after"
+        )
+    query = select(NOTIFICATIONS).where(
+        columns.change.between(int(after) + 1, last),
+        *_conditions(wanted),
+        *_within(columns.created_at, wanted),
+    )
+    if not _is_lookup(wanted):
+        query = query.where(_LATEST_UNINDEXED)
+    rows = connection.execute(query.order_by(columns.change).limit(wanted.limit)).all()
+    return RecordPage(
+        records=[*map(record_from_row, rows)],
+        next=str(rows[-1].change if len(rows) == wanted.limit else last),
+    )
+
+
+def _is_lookup(wanted: RecordFilter) -> bool:
+    """Whether the filter asks for something that has an index over all generations."""
+    return {wanted.id, wanted.recipient, wanted.recipient_key, wanted.provider_id} != {None}
+
+
+def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
+    """Returns the filter's conditions on a row, except those on its time."""
+    columns = NOTIFICATIONS.c
+    found = [
+        columns[name] == clean(value, MAX_TEXT)
+        for name in _EXACT_FIELDS
+        if (value := getattr(wanted, name)) is not None
+    ]
+    if wanted.states:
+        found.append(columns.state.in_(wanted.states))
+    if wanted.result:
+        found.append((columns.result + "").in_(wanted.results))  # which hides its index
+    if wanted.clicked is not None:
+        found.append(was_clicked(wanted.clicked, by_index=False))
+    if wanted.application is not None:
+        # SQLite cannot know that an application has more rows than a recipient: hide its index.
+        application = columns.application + "" if _is_lookup(wanted) else columns.application
+        found.append(application == clean(wanted.application))
+    if wanted.recipient is not None:
+        channel = wanted.channel or channel_of(wanted.recipient)
+        found.append(columns.recipient_key == hash_recipient(channel, wanted.recipient))
+    if wanted.id or wanted.recipient or wanted.recipient_key:
+        other = NOTIFICATIONS.alias().c
+        later = select(func.count()).where(
+            other.id == columns.id, other.generation > columns.generation
+        )
+        if not wanted.id:
+            later = later.where(other.recipient_key + "" == columns.recipient_key)
+        found.append(_LATEST_UNINDEXED | (later.scalar_subquery() == 0))
+    for key in _label_keys(wanted):
+        labels = NOTIFICATION_LABELS.alias().c
+        found.append(exists().where(labels.seq == columns.seq, labels.label == key))
+    return found
+
+
+def _within(created_at: ColumnElement[int], wanted: RecordFilter) -> list[ColumnElement[bool]]:
+    found = [] if wanted.since is None else [created_at >= micros(wanted.since)]
+    return found if wanted.until is None else [*found, created_at < micros(wanted.until)]

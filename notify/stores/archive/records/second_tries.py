@@ -1,0 +1,49 @@
+"""The records of first tries whose second try may follow, and how that wait ends."""
+
+import json
+from collections.abc import Collection, Iterable
+from typing import Any, Final
+
+from sqlalchemy import Connection, select, update
+
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.lifecycle.second_tries import FIRST, SECOND
+from notify.stores.archive.database import among
+from notify.stores.archive.records.rows import record_from_row
+from notify.stores.archive.records.sums import count_failures, new_failures
+from notify.stores.archive.records.turns import current_turn
+from notify.stores.archive.schema import AWAITS_SECOND_TRY, NOTIFICATIONS
+
+_RECORDS: Final = NOTIFICATIONS.c
+_AWAITING: Final = select(NOTIFICATIONS).where(AWAITS_SECOND_TRY).order_by(_RECORDS.id)
+
+
+def read_awaiting(connection: Connection, after: str, limit: int) -> list[NotificationRecord]:
+    """Returns a page of the records that await a second try, in the order of their ids."""
+    rows = connection.execute(_AWAITING.where(_RECORDS.id > after).limit(limit))
+    return [*map(record_from_row, rows)]
+
+
+def clear_deadlines(connection: Connection, ids: Collection[str]) -> None:
+    """Notes that no second try follows. That is no change of state, so it gets no number."""
+    own = update(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids), AWAITS_SECOND_TRY)
+    connection.execute(own.values(second_try_until=None))
+
+
+def add_unsent_attempts(connection: Connection, unsent: Iterable[NotificationRecord]) -> None:
+    """Adds the attempts of second tries that were not sent to the records of their first tries.
+
+    The caller holds ``lock_records``. A repeat changes nothing, and an erased record stays gone.
+    """
+    for each in unsent:
+        own = _RECORDS.id == each.id, _RECORDS.generation == FIRST
+        if (row := connection.execute(select(NOTIFICATIONS).where(*own)).first()) is None:
+            continue
+        first = record_from_row(row)
+        attempts: list[dict[str, Any]] = [e for e in first.attempts if e["generation"] != SECOND]
+        text = json.dumps([*attempts, *each.attempts], separators=(",", ":"))
+        connection.execute(update(NOTIFICATIONS).where(*own).values(attempts=text))
+        if turn := current_turn(connection):
+            turn.failures += new_failures(each, first)
+        else:
+            count_failures(connection, new_failures(each, first))

@@ -1,0 +1,63 @@
+"""Reads the records that receipts settle, in the order of their changes.
+
+Functions raise ``StoreUnavailable``.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import Any, Final, NamedTuple
+
+from sqlalchemy import Row, bindparam, select
+
+from notify.core.lifecycle.receipts import ReceiptState
+from notify.core.lifecycle.record import State
+from notify.stores.archive.database import Database, among
+from notify.stores.archive.records.rows import CHANGES
+from notify.stores.archive.schema import META, NOTIFICATIONS, RECEIPTS
+
+_COLUMNS: Final = NOTIFICATIONS.c
+_COUNTER: Final = select(META.c.value).where(CHANGES)
+# The caller filters the states, so that no planner prefers an index that begins with the state.
+_PAGE: Final = select(
+    *_COLUMNS["id", "generation", "channel", "provider", "route", "state", "reason", "code"],
+    *_COLUMNS["sent_at", "changed_at", "recipient_key", "priority"],
+).where(_COLUMNS.change.between(bindparam("first"), bindparam("last")), _COLUMNS.route.is_not(None))
+_ACCEPTED: Final = (State.SENT, State.DELIVERED, State.UNDELIVERED)
+
+
+class SettledPage(NamedTuple):
+    """Accepted records with a route, and the number of the page's last change."""
+
+    records: Sequence[Row[Any]]
+    cursor: int
+    has_more: bool
+
+
+def read_settled(archive: Database, after: int | None, changes: int) -> SettledPage:
+    """Reads so many ``changes``; without a cursor, none."""
+    with archive.reading() as connection:
+        counter = connection.scalar(_COUNTER) or 0
+        if after is None or after >= counter:
+            return SettledPage((), counter, False)
+        last = min(counter, after + changes)
+        rows = connection.execute(_PAGE, {"first": after + 1, "last": last}).all()
+    accepted = [each for each in rows if each.state in _ACCEPTED and each.sent_at and each.provider]
+    return SettledPage(accepted, last, last < counter)
+
+
+def with_interim_receipts(archive: Database, ids: Collection[str]) -> set[tuple[str, int]]:
+    """Returns those of these ids that have an interim receipt, each with its generation."""
+    found = _receipts_of(archive, ids)
+    return {(each.id, each.generation) for each in found if each.state == ReceiptState.PENDING}
+
+
+def with_unwanted_receipts(archive: Database, ids: Collection[str]) -> set[tuple[str, int]]:
+    """The same for receipts that report an opt-out or a block."""
+    return {(each.id, each.generation) for each in _receipts_of(archive, ids) if each.unwanted}
+
+
+def _receipts_of(archive: Database, ids: Collection[str]) -> Sequence[Row[Any]]:
+    if not ids:
+        return ()
+    with archive.reading() as connection:
+        query = select(*RECEIPTS.c["id", "generation", "state", "unwanted"])
+        return connection.execute(query.where(among(connection, RECEIPTS.c.id, ids))).all()

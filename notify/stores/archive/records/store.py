@@ -1,0 +1,244 @@
+"""``RecordStore``: the transactions that add, find and purge records and receipts."""
+
+import json
+from collections.abc import Callable, Collection, Iterable, Sequence
+from datetime import datetime
+from typing import Final
+
+from sqlalchemy import Connection, delete, select, tuple_, update
+
+from notify.core.directory.suppression_causes import OPTED_OUT
+from notify.core.lifecycle.callbacks import CallbackEvent
+from notify.core.lifecycle.receipts import CLICK_CODE, AppliedReceipt, DeliveryReceipt
+from notify.core.lifecycle.record import NotificationRecord, Result, State
+from notify.core.lifecycle.settlement import apply_receipt
+from notify.core.time.times import instant, micros
+from notify.stores.archive.callbacks import OUTBOXES
+from notify.stores.archive.columns import clean
+from notify.stores.archive.database import Database, among
+from notify.stores.archive.receipts import DueReceipt, Stray, other_senders, receipt_from_row
+from notify.stores.archive.records import digest_items, second_tries, sums
+from notify.stores.archive.records.purging import purge_records
+from notify.stores.archive.records.results import note_changed_runs
+from notify.stores.archive.records.rows import record_from_row
+from notify.stores.archive.records.search import RecordFilter, RecordPage, find_records
+from notify.stores.archive.records.sums import (
+    ActivityCount,
+    ApplicationCount,
+    DeliveryCount,
+    Periods,
+)
+from notify.stores.archive.records.turns import write_in_turns
+from notify.stores.archive.records.writing import (
+    lock_records,
+    receipts_by_partition,
+    save_receipts,
+    save_records,
+)
+from notify.stores.archive.schema import NOTIFICATIONS, RECEIPTS
+
+_EVENTS: Final = {str(each): each for each in (*Result, *State)}
+
+
+class RecordStore(Database):
+    """Adds, finds and purges records. Every method raises ``StoreUnavailable``."""
+
+    def add(self, records: Iterable[NotificationRecord]) -> int:
+        """Saves the records in one transaction, and returns how many of them were news."""
+        with self.writing() as connection:
+            return len(save_records(connection, records, self.subscriptions, self.sharing))
+
+    def add_receipts(self, receipts: Iterable[DeliveryReceipt], *, writers: int = 1) -> int:
+        """Saves the receipts and applies them; returns how many were new.
+
+        That is one transaction, unless there are several ``writers`` on PostgreSQL.
+        """
+        new = 0
+        if writers > 1 and self.dialect == "postgresql":
+            with self.reading() as connection:
+                grouped = receipts_by_partition(connection, [*receipts])
+
+            def save(connection: Connection, partitions: Collection[int]) -> int:
+                own = (each for number in partitions for each in grouped[number])
+                return save_receipts(connection, own, self.subscriptions, self.sharing)
+
+            known = [number for number in grouped if number is not None]
+            new, receipts = sum(write_in_turns(self, known, writers, save)), grouped.get(None, ())
+            if not receipts:
+                return new
+        with self.writing() as connection:
+            return new + save_receipts(connection, receipts, self.subscriptions, self.sharing)
+
+    def link_digest_items(self) -> bool:
+        """Links some items that 0.4 or earlier has stored; returns whether there were any."""
+        if found := digest_items.any_unlinked(self):
+            with self.writing() as connection:
+                lock_records(connection)
+                digest_items.link_remaining(connection)
+        return found
+
+    def awaiting_second_tries(self, after: str, limit: int) -> list[NotificationRecord]:
+        """Returns a page of the undelivered records whose second try may follow, by their ids."""
+        with self.reading() as connection:
+            return second_tries.read_awaiting(connection, after, limit)
+
+    def end_second_tries(self, records: Collection[NotificationRecord]) -> None:
+        """Notes that no second try follows these records, and has their runs judged again."""
+        with self.writing() as connection:
+            lock_records(connection)
+            second_tries.clear_deadlines(connection, [each.id for each in records])
+            note_changed_runs(connection, (each.labels for each in records))
+
+    def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
+        """Returns the receipts of those notifications that have any, oldest first."""
+        columns, records = RECEIPTS.c, NOTIFICATIONS.c
+        query = select(RECEIPTS).where(
+            columns.id.in_([clean(id) for id in ids]), ~columns.unmatched
+        )
+        found: dict[str, list[AppliedReceipt]] = {}
+        with self.reading() as connection:
+            rows = connection.execute(query.order_by(columns.received_at, columns.at)).all()
+            if not rows:
+                return found
+            theirs = select(NOTIFICATIONS).where(records.id.in_({row.id for row in rows}))
+            known = {
+                (row.id, row.generation): record_from_row(row) for row in connection.execute(theirs)
+            }
+        for row in rows:
+            if record := known.get((row.id, row.generation)):
+                found.setdefault(row.id, []).append(apply_receipt(receipt_from_row(row), record))
+        return found
+
+    def due_receipts(self, limit: int, after: DueReceipt | None = None) -> list[DueReceipt]:
+        """Returns the oldest receipts whose effects on Redis are pending, or those ``after``
+        one."""
+        order = RECEIPTS.c.received_at, RECEIPTS.c.identity
+        query = select(RECEIPTS).where(RECEIPTS.c.due).order_by(*order).limit(limit)
+        if after:
+            at = micros(after.receipt.received_at)
+            query = query.where(order[0] >= at, tuple_(*order) > (at, after.identity))
+        with self.reading() as connection:
+            return [
+                DueReceipt(
+                    identity=row.identity,
+                    id=row.id,
+                    generation=row.generation,
+                    receipt=receipt_from_row(row),
+                )
+                for row in connection.execute(query)
+            ]
+
+    def finish_receipts(self, receipts: Iterable[DueReceipt]) -> None:
+        """Records that the effects of these receipts were applied."""
+        done = RECEIPTS.c.identity.in_([each.identity for each in receipts])
+        with self.writing() as connection:
+            connection.execute(update(RECEIPTS).where(done).values(due=False))
+
+    def sweep_receipts(
+        self, *, stray_before: datetime, delete_before: datetime, limit: int
+    ) -> tuple[Sequence[Stray], int]:
+        """Marks unmatched receipts as stray, and deletes old strays; at most ``limit`` of each.
+
+        Returns the new strays, and the number of deleted ones.
+        """
+        columns = RECEIPTS.c
+        unmatched = select(columns.identity).where(columns.unmatched).limit(limit)
+        new = unmatched.where(~columns.stray, columns.received_at < micros(stray_before))
+        old = unmatched.where(columns.stray, columns.received_at < micros(delete_before))
+        with self.writing() as connection:
+            lock_records(connection)
+            mark = update(RECEIPTS).where(columns.identity.in_(new)).values(stray=True)
+            named = columns.channel, columns.provider, columns.id, columns.provider_id
+            rows = connection.execute(mark.returning(*named, columns.code)).all()
+            # People still click when an email's record is long gone.
+            strays = other_senders(connection, [e for e in rows if e.code != CLICK_CODE])
+            deleted = connection.execute(delete(RECEIPTS).where(columns.identity.in_(old))).rowcount
+        return strays, deleted
+
+    def callbacks(self, id: str) -> list[CallbackEvent]:
+        """Returns the states, and then the results, that are reported to a notification's
+        application, each oldest first."""
+        return self.callbacks_of([id]).get(clean(id), [])
+
+    def callbacks_of(self, ids: Collection[str]) -> dict[str, list[CallbackEvent]]:
+        """Like ``callbacks``, for those of these notifications that have any."""
+        found: dict[str, list[CallbackEvent]] = {}
+        with self.reading() as connection:
+            for outbox in OUTBOXES:
+                own = among(connection, outbox.c.id, [*map(clean, ids)])
+                rows = connection.execute(select(outbox).where(own, outbox.c.state != OPTED_OUT))
+                for row in sorted(rows, key=lambda row: row.seq):
+                    event = CallbackEvent(
+                        id=json.loads(row.webhook)["id"],
+                        name=row.name,
+                        generation=row.generation,
+                        state=_EVENTS.get(row.state, row.state),
+                        at=instant(row.at),
+                        published_at=instant(row.published_at),
+                    )
+                    found.setdefault(row.id, []).append(event)
+        return found
+
+    def get(self, id: str) -> list[NotificationRecord]:
+        """Returns the generations of a notification, oldest first."""
+        query = select(NOTIFICATIONS).where(NOTIFICATIONS.c.id == clean(id))
+        with self.reading() as connection:
+            return [*map(record_from_row, connection.execute(query.order_by("generation")))]
+
+    def get_many(self, ids: Collection[str]) -> dict[str, list[NotificationRecord]]:
+        """Like ``get``, for each of these ids."""
+        found: dict[str, list[NotificationRecord]] = {id: [] for id in ids}
+        with self.reading() as connection:
+            query = select(NOTIFICATIONS).where(among(connection, NOTIFICATIONS.c.id, ids))
+            for row in connection.execute(query.order_by("generation")):
+                found[row.id].append(record_from_row(row))
+        return found
+
+    def find(self, wanted: RecordFilter) -> RecordPage:
+        """Returns one page. Raises ``InvalidInput`` for a cursor that no page has given."""
+        with self.reading() as connection:
+            return find_records(connection, wanted)
+
+    def activity(self, since: datetime, until: datetime) -> list[ActivityCount]:
+        """Returns the counts of the quarters of an hour that overlap this time, oldest first."""
+        return self.activity_by_period(sums.quarters(since, until))
+
+    def activity_by_period(self, periods: Periods) -> list[ActivityCount]:
+        """Returns the counts of each period, oldest first."""
+        with self.reading() as connection:
+            return sums.read_activity(connection, periods)
+
+    def application_activity(
+        self, periods: Periods, names: Collection[str], states: Collection[State]
+    ) -> list[ApplicationCount]:
+        """Returns how many notifications of these applications reached these states."""
+        with self.reading() as connection:
+            return sums.read_application_activity(connection, periods, names, states)
+
+    def provider_errors(self, periods: Periods) -> dict[tuple[str, str], int]:
+        """Returns the number of failed attempts, by channel and provider."""
+        with self.reading() as connection:
+            return sums.read_provider_errors(connection, periods)
+
+    def deliveries(self, periods: Periods) -> list[DeliveryCount]:
+        """Returns how many messages were sent in each period, and what their receipts say."""
+        with self.reading() as connection:
+            return sums.read_deliveries(connection, periods)
+
+    def recent_prefixes(self) -> dict[str, int]:
+        """Returns the prefixes of recent ids, each with a measure of its use, the busiest first."""
+        with self.reading() as connection:
+            return sums.recent_prefixes(connection)
+
+    def purge(
+        self, before: datetime, stop: Callable[[], bool] = lambda: False, *, writers: int = 1
+    ) -> int:
+        """Deletes the records that last changed before that time, and returns their number.
+
+        An id stays as long as it has a dead letter, which would otherwise look as if it had never
+        been sent again. So does an item while its digest has a dead letter or an inbox item,
+        or no outcome yet.
+        ``stop`` is called between two transactions, as in ``DeadLetterStore.purge``. On
+        PostgreSQL, up to ``writers`` simultaneous purges divide the records among themselves.
+        """
+        return purge_records(self, before, stop, writers)

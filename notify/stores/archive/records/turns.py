@@ -1,0 +1,187 @@
+"""Lets several transactions write records at once on PostgreSQL, each for its own partitions.
+
+Such a transaction is a ``WriteTurn``. It holds these locks, all of which end with it, so a writer
+that dies leaves nothing to hand over:
+
+- the gate, shared. ``lock_records`` takes it exclusively, so an erasure or a dead letter excludes
+  all turns.
+- its partitions. A record and its receipts meet under that lock.
+- a block of numbers above the counter, for its changes.
+
+A turn commits only if the counter has not passed its block. The numbers therefore still follow the
+order of the commits, and readers need not know about turns. So that this rarely fails, a turn first
+waits for those with lower blocks. Only the sums and the commit are serial.
+"""
+
+import random
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+from typing import Final, TypeVar
+
+from sqlalchemy import Connection, select, text, update
+
+from notify.core.lifecycle.record import NotificationRecord
+from notify.core.storage.partitions import PARTITIONS
+from notify.stores.archive.database import Database
+from notify.stores.archive.records.rows import CHANGES
+from notify.stores.archive.records.sums import DeliveryChanges, count_changes, count_failures
+from notify.stores.archive.schema import META
+
+_T = TypeVar("_T")
+
+# More than the changes of the archiver's largest batch, if each record has an early receipt.
+_BLOCK: Final = 10_000
+# The counter has always passed this one.
+_NO_BLOCK: Final = (-1, 0)
+_INFO: Final = "notify_turn"
+# An advisory lock has two numbers. The first tells archives in one database apart. The second is -1
+# for the gate, below that for a partition, and otherwise a block.
+_ARCHIVE: Final = "CAST(CAST(CAST('meta' AS regclass) AS oid) AS integer)"
+_CLOSE_GATE: Final = text(f"SELECT pg_advisory_xact_lock({_ARCHIVE}, -1)")
+_SHARE_GATE: Final = text(f"SELECT pg_advisory_xact_lock_shared({_ARCHIVE}, -1)")
+_TRY_PARTITIONS: Final = text(f"""
+SELECT number FROM unnest(CAST(:numbers AS integer[])) AS number
+WHERE pg_try_advisory_xact_lock({_ARCHIVE}, -2 - number) LIMIT :most
+""")
+_AWAIT_PARTITION: Final = text(f"SELECT pg_advisory_xact_lock({_ARCHIVE}, -2 - :number)")
+_TRY_BLOCK: Final = text(f"SELECT pg_try_advisory_xact_lock({_ARCHIVE}, CAST(:key AS integer))")
+_AWAIT_BLOCKS: Final = text(f"""
+SELECT pg_advisory_xact_lock_shared({_ARCHIVE}, key) FROM unnest(CAST(:keys AS integer[])) AS key
+""")
+_COUNTER: Final = select(META.c.value).where(CHANGES)
+
+
+class NeedsAllPartitions(Exception):
+    """The work cannot be done in a turn. It is rolled back, and repeated under ``lock_records``."""
+
+
+class WriteTurn:
+    """A transaction's right to write the records of some partitions, with a block of numbers.
+
+    ``change`` is the last change number that the turn has used. The sums are written at its end.
+    """
+
+    def __init__(self, partitions: Collection[int], block: int, counter: int) -> None:
+        self.partitions = partitions
+        self.change = self._start = block * _BLOCK
+        self.counted: list[NotificationRecord] = []
+        self.corrected: list[NotificationRecord] = []
+        self.failures: list[tuple[int, str, str]] = []
+        self.deliveries = DeliveryChanges()
+        self._earlier = [*map(_key, range(_first_block(counter), block))]
+
+    def advance(self, change: int) -> None:
+        """Notes the last number, before any row gets it."""
+        if change > self._start + _BLOCK:
+            raise NeedsAllPartitions
+        self.change = change
+
+    def finish(self, connection: Connection) -> None:
+        if self.change != self._start:
+            self._finish_changes(connection)
+        self.deliveries.write(connection)  # A complaint counts without changing a record.
+
+    def _finish_changes(self, connection: Connection) -> None:
+        if self._earlier:
+            connection.execute(_AWAIT_BLOCKS, {"keys": self._earlier})
+        not_passed = update(META).where(CHANGES, META.c.value <= self._start)
+        if not connection.execute(not_passed.values(value=self.change)).rowcount:
+            raise NeedsAllPartitions
+        count_changes(connection, self.counted)
+        count_changes(connection, self.corrected, -1)
+        count_failures(connection, self.failures)
+
+
+def current_turn(connection: Connection) -> WriteTurn | None:
+    return connection.info.get(_INFO)
+
+
+@contextmanager
+def delivery_changes(connection: Connection) -> Iterator[DeliveryChanges]:
+    """Collects changes, and writes them at the end of the current turn, or else of the block."""
+    if turn := current_turn(connection):
+        yield turn.deliveries
+    else:
+        yield (changes := DeliveryChanges())
+        changes.write(connection)
+
+
+def exclude_turns(connection: Connection) -> None:
+    """Waits for running turns, and keeps new ones out. Unlike a row's lock, the gate is fair."""
+    if connection.dialect.name == "postgresql":
+        connection.execute(_CLOSE_GATE)
+
+
+def write_in_turns(
+    archive: Database,
+    partitions: Collection[int],
+    writers: int,
+    work: Callable[[Connection, Collection[int]], _T],
+    *,
+    numbered: bool = True,
+) -> Iterator[_T]:
+    """Calls ``work`` for some of the partitions at a time, and yields each result after its commit.
+
+    It takes free partitions first, and leaves room for so many ``writers``. ``work`` must begin
+    with ``lock_records``, and write only ids of its partitions. Work that only deletes need not be
+    ``numbered``, so that no other turn waits for its commit. Raises ``StoreUnavailable``.
+    """
+    left = random.sample([*partitions], len(partitions))
+    while left:
+        try:
+            with archive.writing() as connection:
+                own = _lock_partitions(connection, left, max(1, PARTITIONS // writers))
+                with _turn(connection, own, numbered):
+                    result = work(connection, own)
+        except NeedsAllPartitions:
+            with archive.writing() as connection:
+                result = work(connection, own)
+        left = [each for each in left if each not in own]
+        yield result
+
+
+def _lock_partitions(connection: Connection, wanted: list[int], most: int) -> list[int]:
+    """Locks and returns up to ``most`` free partitions, or else waits for the first wanted one.
+
+    It waits only while it holds no partition and no block, so turns cannot deadlock.
+    """
+    connection.execute(_SHARE_GATE)
+    if free := [*connection.scalars(_TRY_PARTITIONS, {"numbers": wanted, "most": most})]:
+        return free
+    connection.execute(_AWAIT_PARTITION, {"number": wanted[0]})
+    return wanted[:1]
+
+
+@contextmanager
+def _turn(connection: Connection, partitions: Collection[int], numbered: bool) -> Iterator[None]:
+    info = connection.info  # It outlives the transaction.
+    info[_INFO] = turn = WriteTurn(
+        partitions, *(_lock_block(connection) if numbered else _NO_BLOCK)
+    )
+    try:
+        yield
+    finally:
+        del info[_INFO]
+    turn.finish(connection)
+
+
+def _lock_block(connection: Connection) -> tuple[int, int]:
+    """Returns the first free block above the counter, and the counter."""
+    block = _first_block(connection.execute(_COUNTER).scalar_one())
+    while True:
+        with connection.begin_nested() as attempt:
+            while not connection.scalar(_TRY_BLOCK, {"key": _key(block)}):
+                block += 1
+            counter = connection.execute(_COUNTER).scalar_one()
+            if counter <= block * _BLOCK:
+                return block, counter
+            attempt.rollback()  # Its last holder has just committed.
+        block = _first_block(counter)
+
+
+def _first_block(counter: int) -> int:
+    return -(-counter // _BLOCK)
+
+
+def _key(block: int) -> int:
+    return block % 2**31

@@ -1,0 +1,56 @@
+"""Lets the greenlets of a loop share one ``publish_many``, with its thread and its connection.
+
+If each made its own call, a busy worker would need more connections than ``Publisher`` keeps idle,
+and would open a new one for most calls.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from notify.core.message import Message
+from notify.runtime.loop import Batcher, in_thread, on_loop
+from notify.stores.broker.publisher import Outgoing, Publisher
+
+
+@dataclass(slots=True)
+class _Share:
+    messages: Iterable[tuple[str, Message]]
+    error: Exception | None = None
+
+
+class GroupPublisher:
+    """Thread-safe."""
+
+    def __init__(self, publisher: Publisher) -> None:
+        self._publisher = publisher
+        self._batches = Batcher[_Share](lambda shares: in_thread(self._publish, shares))
+
+    def publish(self, messages: Iterable[tuple[str, Message]]) -> None:
+        """Publishes each message to its exchange, and returns when all are confirmed.
+
+        ``messages`` is read off the loop. Raises what that raises, or what ``Publisher`` does.
+        """
+        share = _Share(messages)
+        if on_loop():
+            self._batches.submit(share)
+        else:
+            self._publish([share])
+        if share.error is not None:
+            raise share.error
+
+    def _publish(self, shares: list[_Share]) -> None:
+        try:
+            for result in self._publisher.publish_many(_outgoing(shares)):
+                result.key.error = result.key.error or result.error
+        except Exception as error:
+            for share in shares:
+                share.error = error
+
+
+def _outgoing(shares: list[_Share]) -> Iterator[Outgoing]:
+    for share in shares:
+        try:
+            for exchange, message in share.messages:
+                yield Outgoing(key=share, exchange=exchange, message=message)
+        except Exception as error:  # it must not fail the others
+            share.error = error

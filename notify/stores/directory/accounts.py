@@ -1,0 +1,275 @@
+"""Tenants' accounts at providers.
+
+PREFIX:tenant:ID           its field "account:PROVIDER" has a ``StoredAccount`` as JSON
+PREFIX:account-numbers     a hash from "CHANNEL:NUMBER" to "TENANT PROVIDER"; an entry counts only
+                           while that account has the number
+PREFIX:account-health:ID   a hash from a provider to JSON, for the accounts whose last send failed
+
+The first is written through the change log, and the second is rebuilt from it. A lost third only
+closes the breakers.
+"""
+
+import json
+from collections.abc import Collection, Sequence
+from dataclasses import asdict
+from typing import Any, Final
+
+from notify.config.limits import BreakerSettings
+from notify.core.directory.accounts import FAILURES_IN_A_ROW, AccountHealth, StoredAccount
+from notify.core.directory.changes import TENANTS
+from notify.core.time.clock import site_now
+from notify.core.time.times import micros
+from notify.errors import LedgerUnavailable
+from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key, state_key
+from notify.stores.directory.tenants import (
+    ACCOUNT_FIELD,
+    TENANT_INDEX_FUNCTIONS,
+    health_key,
+    read_account,
+)
+from notify.stores.redis.commands import Command, GroupScript, Script
+from notify.stores.redis.connection import Replication, SharedRedis
+
+# A provider's slow-down has ended after so many seconds: its longest pause, and the recovery.
+_SLOWED_FOR: Final = 600
+
+_OWNER: Final = f"""
+local function owner_of(prefix, channel, number)
+  local entry = redis.call('HGET', prefix .. 'account-numbers', channel .. ':' .. number)
+  local tenant, provider = string.match(entry or '', '^(%S+) (%S+)$')
+  if not tenant then return end
+  local stored = redis.call('HGET', prefix .. '{TENANTS}' .. tenant, '{ACCOUNT_FIELD}' .. provider)
+  local account = cjson.decode(stored or '{{}}')
+  for _, own in ipairs(account.channel == channel and account.numbers or {{}}) do
+    if own == number then return tenant, provider end
+  end
+end
+"""
+
+# KEYS: the log, its state, the tenant and its accounts' health. ARGV: the prefix, the tenant's id,
+# the provider, the author, the sealed values that the caller has seen, and the new stored form.
+_WRITE: Final = Script(
+    CHANGE_FUNCTIONS
+    + TENANT_INDEX_FUNCTIONS
+    + _OWNER
+    + f"""
+local log, state, key, health = unpack(KEYS)
+local prefix, id, provider, by, seen, text = unpack(ARGV)
+if redis.call('HEXISTS', state, 'lost') == 1 then return 'restoring' end
+if redis.call('HEXISTS', key, 'settings') == 0 then return 'no tenant' end
+local field, new = '{ACCOUNT_FIELD}' .. provider, cjson.decode(text)
+local old = cjson.decode(redis.call('HGET', key, field) or '{{}}')
+if (old.sealed or '') ~= seen then return 'changed' end
+for _, number in ipairs(new.numbers or {{}}) do
+  local its_tenant, its_provider = owner_of(prefix, new.channel, number)
+  if its_tenant and (its_tenant ~= id or its_provider ~= provider) then return 'taken' end
+end
+unindex_numbers(prefix, id)
+if new.deleted_at then
+  local fields = read_hash(key)
+  fields[field] = text
+  forget(log, key, by, fields)
+else
+  change(log, key, 'account set', by, {{[field] = text}})
+end
+index_tenant(prefix, id)
+if old.changed_at ~= new.changed_at then redis.call('HDEL', health, provider) end
+return 'ok'
+"""
+)
+
+# A member's keys: the tenant and its accounts' health.
+_READ: Final = GroupScript(f"""
+return for_each_member(function(k)
+  local flat, own = redis.call('HGETALL', KEYS[k + 1]), {{}}
+  for n = 1, #flat, 2 do
+    if string.find(flat[n], '{ACCOUNT_FIELD}', 1, true) == 1 then
+      table.insert(own, flat[n])
+      table.insert(own, flat[n + 1])
+    end
+  end
+  return {{own, redis.call('HGETALL', KEYS[k + 2])}}
+end)
+""")
+
+# ARGV: the prefix, the channel, the provider, and the numbers.
+_FIND: Final = Script(
+    _OWNER
+    + """
+for n = 4, #ARGV do
+  local tenant, provider = owner_of(ARGV[1], ARGV[2], ARGV[n])
+  if provider == ARGV[3] then return tenant end
+end
+return false
+"""
+)
+
+# KEYS: the tenant and its accounts' health. ARGV: the provider, the ``changed_at`` of the account
+# with which the caller has sent, and the time. Times are strings, which cjson does not round.
+_HEALTH: Final = f"""
+local provider, now = ARGV[1], tonumber(ARGV[3])
+local stored = redis.call('HGET', KEYS[1], '{ACCOUNT_FIELD}' .. provider)
+if cjson.decode(stored or '{{}}').changed_at ~= tonumber(ARGV[2]) then return false end
+local health = cjson.decode(redis.call('HGET', KEYS[2], provider) or '{{}}')
+local function after(seconds) return string.format('%.0f', now + seconds * 1000000) end
+local function save() redis.call('HSET', KEYS[2], provider, cjson.encode(health)) end
+"""
+
+# Further ARGV: as how many failures it counts, what it says to the breaker, 1 for a trial, and the
+# breaker's shortest and longest time.
+_FAIL: Final = Script(
+    _HEALTH
+    + f"""
+local failures, result, is_trial, shortest, longest = unpack(ARGV, 4)
+health.failures = (health.failures or 0) + failures
+if health.failures >= {FAILURES_IN_A_ROW} then
+  health.since = health.since or after(0)
+end
+if result == '' then
+  if is_trial == '1' then health.trial_at, health.open_for = nil, nil end
+elseif health.since and (is_trial == '1' or not health.trial_at) then
+  local is_doubled = health.open_for and result == 'failed'
+  health.open_for = math.min(is_doubled and 2 * health.open_for or shortest, longest)
+  health.trial_at = after(health.open_for)
+end
+if result ~= '' then health.refusing = result ~= 'failed' end
+save()
+return {{health.since or 0, health.reported and 1 or 0}}
+"""
+)
+
+_SUCCEED: Final = Script(
+    _HEALTH
+    + """
+if (tonumber(health.slowed_until) or 0) <= now then return redis.call('HDEL', KEYS[2], provider) end
+health = {slowed_until = health.slowed_until}
+save()
+"""
+)
+
+# Further ARGV: for how many seconds no other trial follows; 0 gives a trial back.
+_TAKE_TRIAL: Final = Script(
+    _HEALTH
+    + """
+if not health.trial_at then return 1 end
+if ARGV[4] ~= '0' and tonumber(health.trial_at) > now then return false end
+health.trial_at = after(ARGV[4])
+save()
+return 1
+"""
+)
+
+_SLOW_DOWN: Final = Script(_HEALTH + f"health.slowed_until = after({_SLOWED_FOR}) save()")
+_MARK_REPORTED: Final = Script(
+    _HEALTH + "if health.since == ARGV[4] then health.reported = true save() end"
+)
+
+
+class AccountStore:
+    """Stores tenants' accounts and their health in Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``. A result of a send is ignored if its account
+    has been stored again since.
+    """
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+
+    def write(self, tenant: str, seen: StoredAccount | None, new: StoredAccount, *, by: str) -> str:
+        """Stores an account, unless it has changed since it was ``seen``.
+
+        Storing a deleted one erases the tenant's history. Returns "ok", "changed", "no tenant",
+        or "taken" if another account has one of its numbers.
+        """
+        prefix = self._prefix
+        text = json.dumps({k: v for k, v in asdict(new).items() if v and k != "provider"})
+        keys = log_key(prefix), state_key(prefix), *self._keys(tenant)
+        arguments = f"{prefix}:", tenant, new.provider, by, seen.sealed if seen else "", text
+        written: Command[str] = _WRITE.command(keys, arguments)
+        self._replication.confirm(prefix, written)
+        if written.reply == "restoring":
+            raise LedgerUnavailable("Redis has lost tenants, and is not restored yet")
+        return written.reply
+
+    def tenant_with_number(self, channel: str, provider: str, keys: Collection[str]) -> str | None:
+        """Returns the tenant whose account at the provider has one of these ``number_key``."""
+        arguments = f"{self._prefix}:", channel, provider, *keys
+        found: Command[str | None] = _FIND.command((), arguments, read_only=True)
+        self._redis.execute(found)
+        return found.reply or None
+
+    def health(self, tenant: str) -> dict[str, AccountHealth]:
+        """Returns the health of a tenant's accounts by provider. Healthy ones may be missing."""
+        return self.read(tenant)[1]
+
+    def read(self, tenant: str) -> tuple[dict[str, StoredAccount], dict[str, AccountHealth]]:
+        """Returns a tenant's ``accounts`` and their ``health``. Concurrent calls are one script."""
+        command: Command[list[list[str]]] = _READ.command(self._keys(tenant), read_only=True)
+        self._redis.execute(command)
+        fields, health = command.reply
+        accounts = map(read_account, fields[::2], fields[1::2])
+        return {each.provider: each for each in accounts}, _read_health(health) if health else {}
+
+    def note_failure(
+        self,
+        tenant: str,
+        account: StoredAccount,
+        breaker: BreakerSettings,
+        *,
+        failures: int,
+        result: str,
+        is_trial: bool,
+    ) -> tuple[int, bool]:
+        """Counts a failed send as so many ``failures``.
+
+        ``result`` is "failed" for an outage, "" if the breaker ignores the failure, and anything
+        else for a refusal. Returns since when the account is failing, or 0, and whether that has
+        been reported.
+        """
+        result = result if breaker.enabled else ""
+        arguments = failures, result, int(is_trial), breaker.open_for, breaker.longest
+        since, is_reported = self._run(_FAIL, tenant, account, *arguments) or (0, 0)
+        return int(since), bool(is_reported)
+
+    def success_command(self, tenant: str, account: StoredAccount) -> Command[Any]:
+        """Returns the command that ends an account's failures."""
+        return _SUCCEED.command(self._keys(tenant), _arguments(account), optional=True)
+
+    def take_trial(self, tenant: str, account: StoredAccount, seconds: float) -> bool:
+        """Returns whether the caller may try the account. Nobody else may for ``seconds``."""
+        return bool(self._run(_TAKE_TRIAL, tenant, account, seconds))
+
+    def return_trial(self, tenant: str, account: StoredAccount) -> None:
+        self._run(_TAKE_TRIAL, tenant, account, 0)
+
+    def note_slow_down(self, tenant: str, account: StoredAccount) -> None:
+        self._run(_SLOW_DOWN, tenant, account)
+
+    def mark_reported(self, tenant: str, account: StoredAccount, since: int) -> None:
+        self._run(_MARK_REPORTED, tenant, account, since)
+
+    def _run(self, script: Script, tenant: str, account: StoredAccount, *arguments: Any) -> Any:
+        return self._redis.run(script, self._keys(tenant), (*_arguments(account), *arguments))
+
+    def _keys(self, tenant: str) -> tuple[str, str]:
+        return f"{self._prefix}:{TENANTS}{tenant}", health_key(self._prefix, tenant)
+
+
+def _arguments(account: StoredAccount) -> Sequence[Any]:
+    return account.provider, account.changed_at, micros(site_now())
+
+
+def _read_health(flat: Sequence[str]) -> dict[str, AccountHealth]:
+    found = {}
+    for provider, text in zip(flat[::2], flat[1::2], strict=True):
+        health, now = json.loads(text), micros(site_now())
+        trial_at = health.get("trial_at")
+        found[provider] = AccountHealth(
+            is_failing="since" in health,
+            trial_in=max(0.0, (int(trial_at) - now) / 1e6) if trial_at else None,
+            is_refusing=bool(trial_at and health.get("refusing")),
+            is_slowed=int(health.get("slowed_until", 0)) > now,
+        )
+    return found

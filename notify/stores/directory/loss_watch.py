@@ -1,0 +1,246 @@
+"""Notices that Redis has lost data, so that notifications wait.
+
+The archive numbers the changes to the directory. The hash ``PREFIX:consent`` has these fields:
+
+    position   Redis has every archived change up to this number
+    archiver   set once an archiver has run, which could restore a loss
+    lost       when a loss was noticed, in milliseconds; the restore deletes it and the next two
+    seen       the position that the worker who noticed the loss had seen
+    ended      who ended the wait before the restore
+    version    changes with every step of an archiver, see ``stores.losses.sync``
+    recopy     set while the archive may lack what Redis has
+    records    a checkpoint of the archive's records, see ``stores.archive.records.counter``
+    archive    the identity of the archive that the position refers to, see ``archive_identity``
+    location   where that archive was last used, see ``stores.losses.archivers``
+    counter    see ``ledger.counters``; ``durable`` is a value that it can no longer fall below
+    snapshot   the mark of a backup, see ``snapshots``; ``noticed`` is its value once it was seen
+    held       when the hold began, in milliseconds
+    restored   set during a hold if this Redis itself has lost data, and not only a shard
+    reported   set once a loss of the ledger's keys was noticed; see ``stores.ledger.health``
+    reviewed   the time of the latest such loss that ``notify recover`` has seen, in microseconds
+
+Sending is on hold while ``lost`` is set. With ``held``, that lasts until results and schedules are
+restored too. ``notify recover`` ends every hold, and so does the archiver unless there is a mark.
+
+The position never falls, so a worker that has seen a higher one knows of a loss. A Redis that has
+never had an archiver gives workers no position to remember, so nothing waits for one.
+"""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final
+
+from notify.core.notification import Notification
+from notify.core.time.clock import site_now
+from notify.core.time.times import instant, instant_from_ms, micros
+from notify.stores.directory.changes import state_key
+from notify.stores.redis.connection import Command, Script, SharedRedis
+
+HOLD_REMEDY: Final = "notify recover --yes"
+"""The command that ends every wait."""
+
+WATCH_FUNCTIONS: Final = """
+local function later_ms(than)
+  local time = redis.call('TIME')
+  return string.format('%.0f', math.max(time[1] * 1000 + math.floor(time[2] / 1000), than + 1))
+end
+local function raise_counter(state, above)
+  local value = later_ms(math.max(redis.call('HGET', state, 'counter') or 0, above))
+  redis.call('HSET', state, 'counter', value)
+  return value
+end
+-- A restore that is under way cannot end the new hold, because its time differs.
+local function begin_hold(state)
+  local now = later_ms(redis.call('HGET', state, 'held') or 0)
+  redis.call('HSET', state, 'held', now, 'lost', now)
+  redis.call('HDEL', state, 'ended')
+  return now
+end
+-- Takes "POSITION:COUNTER", the highest values that the caller knows of.
+-- Returns the position to remember, and 1 if notifications must wait, or else 0.
+local function watch_restore(state, known)
+  local seen, durable = string.match(known, '(%d+):(%d+)')
+  local position, lost, ended, archiver, counter, snapshot, noticed = unpack(redis.call(
+    'HMGET', state, 'position', 'lost', 'ended', 'archiver', 'counter', 'snapshot', 'noticed'))
+  if (tonumber(counter) or 0) < tonumber(durable) or snapshot and snapshot ~= noticed then
+    lost, ended = begin_hold(state), false
+    raise_counter(state, durable)
+    redis.call('HSET', state, 'restored', 1, 'noticed', snapshot or '', 'seen', seen)
+  end
+  position = tonumber(position) or 0
+  if position < tonumber(seen) and not lost then
+    lost = redis.call('TIME')[1] .. '000'
+    redis.call('HSET', state, 'lost', lost, 'seen', seen)
+  end
+  return archiver and position or 0, lost and not ended and 1 or 0
+end
+"""
+
+_WATCH: Final = Script(
+    WATCH_FUNCTIONS
+    + """
+local position, waiting = watch_restore(KEYS[1], ARGV[1])
+return {position, waiting, unpack(redis.call('HMGET', KEYS[1], 'durable', 'held'))}
+"""
+)
+_HOLD: Final = Script(
+    WATCH_FUNCTIONS + "if redis.call('HEXISTS', KEYS[1], 'held') == 0 then begin_hold(KEYS[1]) end"
+)
+# ARGV: the time of the hold, and 1 if it may have a mark
+_END_HOLD: Final = Script("""
+local held, snapshot, noticed = unpack(redis.call('HMGET', KEYS[1], 'held', 'snapshot', 'noticed'))
+if snapshot and (snapshot ~= noticed or ARGV[2] ~= '1') or held and held ~= ARGV[1] then
+  return 0
+end
+redis.call('HDEL', KEYS[1], 'held', 'restored', 'snapshot', 'noticed')
+return 1
+""")
+_END_WAIT: Final = Script("""
+if redis.call('HEXISTS', KEYS[1], 'lost') == 0 then return 0 end
+return redis.call('HSETNX', KEYS[1], 'ended', ARGV[1])
+""")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RestoreState:
+    """How far Redis is known to agree with the archive."""
+
+    position: int = 0
+    lost_at: datetime | None = None
+    """When a loss was noticed that has not been restored yet."""
+    ended_by: str | None = None
+    """Who has let notifications go out before that restore."""
+    hold: str = ""
+    """Identifies the hold, once a process has begun it."""
+    is_marked: bool = False
+    """Whether Redis is from a backup, and waits for ``notify recover``."""
+    is_restored: bool = False
+    """Whether the hold is about the Redis of ``redis.url`` itself."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether results and schedules have to be restored, even if the wait was ended."""
+        return self.is_marked or bool(self.hold)
+
+    @property
+    def waiting(self) -> bool:
+        return self.lost_at is not None and self.ended_by is None
+
+
+@dataclass(frozen=True, slots=True)
+class LossReport:
+    """Whether a process has ever seen the ledger lose keys, and which losses an operator knows."""
+
+    is_noticed: bool = False
+    reviewed_until: datetime | None = None
+
+
+def _read_state(fields: list[str | None]) -> RestoreState:
+    position, lost, ended, held, restored, snapshot, noticed = fields
+    lost_at = instant_from_ms(since) if (since := lost or held) else None
+    if snapshot is not None and snapshot != noticed:
+        lost_at, ended = site_now(), None
+    return RestoreState(
+        position=int(position or 0),
+        lost_at=lost_at,
+        ended_by=ended,
+        hold=held or "",
+        is_marked=snapshot is not None,
+        is_restored=snapshot is not None or bool(restored),
+    )
+
+
+class RestoreWatch:
+    """One process's view of the hash. Thread-safe. Methods raise ``LedgerUnavailable``.
+
+    ``waiting`` is what the latest claim or ``check`` has found.
+    """
+
+    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+        self._redis = redis
+        self.key = state_key(prefix)
+        self.seen = 0
+        self.waiting = False
+        self.is_held = False
+        self._durable = 0
+        self._intact_at: datetime | None = None
+
+    @property
+    def known(self) -> str:
+        """The argument of the Lua function ``watch_restore``."""
+        return f"{self.seen}:{self._durable}"
+
+    def note_durable(self, counter: int) -> None:
+        """Remembers the highest durable counter. A lower one in Redis means a restore."""
+        self._durable = max(self._durable, counter)
+
+    def note(self, position: int, waiting: int) -> None:
+        """Remembers the results of the Lua function ``watch_restore``."""
+        # Threads may race here. At worst a lower position is remembered until the next claim.
+        self.seen, self.waiting = max(self.seen, position), bool(waiting)
+
+    def check(self, *others: Command[Any]) -> bool:
+        """Looks for a loss as a claim does, and returns whether notifications wait.
+
+        ``others`` are executed in the same round trip.
+        """
+        asked = site_now()
+        watch: Command[Any] = _WATCH.command([self.key], [self.known])
+        self._redis.execute(watch, *others)
+        position, waiting, durable, held = watch.reply
+        self.note(position, waiting)
+        self.note_durable(int(durable or 0))
+        self.is_held = bool(held)
+        # A process that has never seen Redis intact knows only when the loss was noticed.
+        self._intact_at = (self._intact_at or self.state().lost_at) if waiting else asked
+        return self.waiting
+
+    def holds_back(self, notification: Notification) -> bool:
+        """Whether the notification waits during a restore.
+
+        An urgent one does only if it is older than the loss, and so may have been cancelled or
+        erased.
+        """
+        if notification.priority != "urgent":
+            return True
+        return self._intact_at is not None and notification.created_at < self._intact_at
+
+    def state(self) -> RestoreState:
+        """Reads the hash, and changes nothing."""
+        self._redis.execute(read := self.state_command())
+        return read.reply
+
+    def state_command(self) -> Command[RestoreState]:
+        names = "position", "lost", "ended", "held", "restored", "snapshot", "noticed"
+        return Command("HMGET", self.key, *names, parse=_read_state, read_only=True)
+
+    def hold(self) -> None:
+        """Begins a hold, unless there is one."""
+        self._redis.run(_HOLD, [self.key], [])
+
+    def end_hold(self, began: RestoreState) -> bool:
+        """Ends the hold, once the directory is restored too.
+
+        Returns False if another hold has begun since.
+        """
+        return bool(self._redis.run(_END_HOLD, [self.key], [began.hold, int(began.is_marked)]))
+
+    def report_loss(self) -> None:
+        """Makes the doctor and the alert report the ledger's latest loss, until it is reviewed."""
+        self._redis.execute(Command("HSET", self.key, "reported", 1))
+
+    def review_losses(self, until: datetime) -> None:
+        """Ends the report of the losses up to this time."""
+        self._redis.execute(Command("HSET", self.key, "reviewed", micros(until)))
+
+    def loss_report(self) -> LossReport:
+        names = "reported", "reviewed"
+        read: Command[list[str | None]] = Command("HMGET", self.key, *names, read_only=True)
+        self._redis.execute(read)
+        reported, reviewed = read.reply
+        return LossReport(bool(reported), instant(reviewed) if reviewed else None)
+
+    def end_wait(self, by: str) -> bool:
+        """Lets notifications go out before the restore. Returns False if they were not waiting."""
+        self.check()
+        return bool(self._redis.run(_END_WAIT, [self.key], [by]))

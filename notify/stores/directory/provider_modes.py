@@ -1,0 +1,37 @@
+"""The operator's choice for a provider, such as "disabled", as one of the ``facts``.
+
+a:CHANNEL:PROVIDER:mode         what ``limits`` reads: mode, by, and perhaps until
+provider-mode:CHANNEL:PROVIDER  the subject, which also exists for one that was enabled again
+"""
+
+from typing import Final
+
+from notify.core.directory.changes import PROVIDER_MODES
+
+MODE_FUNCTIONS: Final = (
+    f"local PROVIDER_MODES = '{PROVIDER_MODES}'"
+    + """
+local function mode_key(prefix, account) return prefix .. 'a:' .. account .. ':mode' end
+-- A mode without an end is kept until the year 9999.
+local function mode_fact(key)
+  local fields, left = read_hash(key), redis.call('TTL', key)
+  fields.kept_until = left == -1 and '253370764800' or seconds_from_now(left + FACT_KEPT)
+  return fields
+end
+local function apply_mode(prefix, account, fact)
+  local key, ends = mode_key(prefix, account), fact['until']
+  if fact.mode and fact.mode ~= redis.call('HGET', key, 'mode') then
+    -- Workers read the modes once a second, and must have done so before the restore's wait ends.
+    redis.call('SET', prefix .. 'consent:settling', 1, 'EX', 2)
+  end
+  redis.call('DEL', key)
+  write_fields(key, {mode = fact.mode, by = fact.by, ['until'] = ends})
+  if ends then redis.call('PEXPIREAT', key, string.format('%.0f', ends / 1000)) end
+end
+local function adopt_mode(prefix, account, known)
+  local fact = mode_fact(mode_key(prefix, account))
+  if fact.mode ~= known.mode or fact['until'] ~= known['until'] then return fact end
+end
+"""
+)
+"""Lua functions, which need ``FACT_FUNCTIONS``. ``prefix`` ends with a colon."""

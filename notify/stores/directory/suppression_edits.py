@@ -1,0 +1,194 @@
+"""Changes the causes of suppressions: reads a hash, decides, and writes unless it has changed.
+
+An edit is a list of changes for the log. The new hash is what they add up to, by the same function
+that restores it from the archive.
+"""
+
+import json
+from collections.abc import Callable, Iterable, Sequence
+from datetime import datetime
+from typing import Any, Final, Generic, NamedTuple, TypeVar
+
+from notify.core.directory.changes import (
+    ERASED,
+    Change,
+    ChangeMode,
+    apply_change,
+    suppression_subject,
+)
+from notify.core.directory.suppression_causes import (
+    SuppressionCause,
+    entry_of,
+    read_causes,
+    without_causes,
+)
+from notify.core.time.times import instant
+from notify.errors import LedgerUnavailable
+from notify.stores.directory import suppression_scripts as scripts
+from notify.stores.directory.changes import log_key, state_key
+from notify.stores.redis.connection import Command, Replication, SharedRedis
+
+_T = TypeVar("_T")
+_RESTORING: Final = "Redis has lost suppressions, and the archiver has not restored them yet"
+_KEPT_IN_ERASURE: Final = ("reason", "source", "since", "scope", "locked")
+
+
+class SuppressionEdit:
+    """One recipient's hash as it was read, and the changes that are to be written. No I/O.
+
+    ``marks`` are the values of the expiring keys that were read with it, or None. Assigning to one
+    writes it with the changes.
+    """
+
+    def __init__(self, request: "EditRequest[Any]", reply: Sequence[Any]) -> None:
+        self.fingerprint, now, restoring, flat, marks = reply
+        self.channel, self.key = request.channel, request.key
+        self.now: datetime = instant(now)
+        self.fields: dict[str, str] = dict(zip(flat[::2], flat[1::2], strict=True))
+        self.marks: dict[str, str | None] = dict(zip(request.marks, marks, strict=True))
+        self.unreported = self.fields.pop("unreported", None) is not None
+        self.unless_renewed_after: int | None = None
+        """Epoch microseconds. Nothing is written for a device that was registered later."""
+        self.changes: list[Change] = []
+        self._is_restoring = bool(restoring)
+        self._marks_read = dict(self.marks)
+
+    @property
+    def causes(self) -> list[SuppressionCause]:
+        return read_causes(self.channel, self.fields)
+
+    def add(self, cause: SuppressionCause, recipient: str, comment: str) -> bool:
+        """Adds a cause, and returns whether the recipient was not suppressed in its scope yet."""
+        before = self.causes
+        same = next((each for each in before if each.name == cause.name), None)
+        if same is None or (cause.opted_out_at or self.now) > (same.opted_out_at or self.now):
+            author = {"api": f"api:{comment}", "operator": comment}.get(cause.source, cause.source)
+            entry = entry_of(self.channel, cause, recipient, comment)
+            self._log("suppressed", author, ChangeMode.SUPPRESS, set=entry)
+        return not any(each.covers(cause) for each in before)
+
+    def lift(self, causes: Iterable[SuppressionCause], by: str) -> bool:
+        """Lifts these causes, and returns whether there were any."""
+        self._require_restored()
+        if not (names := [each.name for each in causes]):
+            return False
+        # The change also has the new description, because the former would count as a cause.
+        rest = without_causes(self.channel, self.fields, names)
+        changed = {name: v for name, v in rest.items() if self.fields.get(name) != v}
+        unset = tuple(dict.fromkeys((*names, *(each for each in self.fields if each not in rest))))
+        self._log("lifted" if rest else "removed", by, ChangeMode.CHANGE, set=changed, unset=unset)
+        return True
+
+    def clear(self, by: str) -> bool:
+        """Lifts every cause, also one that only the archive has. Returns whether there was one."""
+        if not self.fields:
+            self._require_restored()
+            return False
+        self._log("removed", by, ChangeMode.REPLACE)
+        return True
+
+    def erase(self, by: str) -> bool:
+        """Forgets the recipient and the comment, and returns whether there is a suppression.
+
+        The change is logged even without one, because the archive may have a history.
+        """
+        erased = {"recipient": ERASED, "by": ""}
+        if any(each.protected and each.origin for each in self.causes):
+            # In an entry that 0.7 or earlier has stored, only the comment may show an opt-out.
+            stored = without_causes(self.channel, self.fields, ())
+            erased = {name: v for name, v in stored.items() if name not in self.fields} | erased
+        self._log(ERASED, by, ChangeMode.FORGET, set=erased, keep=_KEPT_IN_ERASURE)
+        return bool(self.fields)
+
+    def encode(self) -> str:
+        """Returns the argument of the script ``WRITE``."""
+        changes = [(e.action, e.by, e.mode, e.set, e.unset or e.keep) for e in self.changes]
+        marks = [v if v != self._marks_read[name] else "" for name, v in self.marks.items()]
+        fields = self.fields | ({"unreported": "1"} if self.unreported and self.fields else {})
+        return json.dumps((changes, fields, marks), ensure_ascii=False)
+
+    def _log(self, action: str, by: str, mode: ChangeMode, **fields: Any) -> None:
+        subject = suppression_subject(self.channel, self.key)
+        notes: dict[str, Any] = {"subject": subject, "entry": "", "action": action, "by": by}
+        self.changes.append(change := Change(at=self.now, mode=mode, **notes, **fields))
+        self.fields = apply_change(self.fields, change)
+
+    def _require_restored(self) -> None:
+        if self._is_restoring:
+            raise LedgerUnavailable(_RESTORING)
+
+
+class EditRequest(NamedTuple, Generic[_T]):
+    """What to do with the suppression of the recipient whose hash is ``key``.
+
+    ``decide`` is called again if the suppression or one of the ``marks`` changes meanwhile.
+    """
+
+    channel: str
+    key: str
+    decide: Callable[[SuppressionEdit], _T]
+    marks: Sequence[str] = ()
+
+
+class SuppressionEditor:
+    """Carries out edits. Thread-safe. Methods raise ``LedgerUnavailable``."""
+
+    def __init__(
+        self,
+        redis: SharedRedis,
+        *,
+        prefix: str,
+        replicas: int | None,
+        clock: Callable[[], float] | None,
+    ) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+        self._clock = clock
+
+    def keys(self, channel: str, key: str) -> tuple[str, ...]:
+        """Returns the keys with which those of every script begin."""
+        entries, streaks = f"{self._prefix}:b:{channel}", f"{self._prefix}:f:{channel}"
+        changes = log_key(self._prefix), state_key(self._prefix)
+        return f"{entries}:{key}", entries, f"{streaks}:{key}", streaks, *changes
+
+    def now(self) -> int | str:
+        """Returns the first argument of every script."""
+        return "" if self._clock is None else int(self._clock() * 1e6)
+
+    def run(self, request: EditRequest[_T]) -> _T | None:
+        """Returns what ``decide`` has returned, or None if the device was registered again."""
+        return self.run_many([request])[0]
+
+    def run_many(
+        self, requests: Sequence[EditRequest[_T]], *, dry_run: bool = False
+    ) -> list[_T | None]:
+        """Like ``run``, in two round trips. A dry run writes nothing."""
+        results: list[_T | None] = [None] * len(requests)
+        pending = dict(enumerate(requests))
+        while pending:
+            reads = {number: self._read(each) for number, each in pending.items()}
+            self._redis.execute(*reads.values())
+            writes: dict[int, Command[int]] = {}
+            for number, request in pending.items():
+                edit = SuppressionEdit(request, reads[number].reply)
+                results[number] = request.decide(edit)
+                if not dry_run:
+                    writes[number] = self._write(request, edit)
+            if writes:
+                self._replication.confirm(self._prefix, *writes.values())
+            for number in (n for n, each in writes.items() if each.reply == scripts.RENEWED):
+                results[number] = None
+            stale = (n for n, each in writes.items() if each.reply == scripts.CHANGED_MEANWHILE)
+            pending = {number: requests[number] for number in stale}
+        return results
+
+    def _read(self, request: EditRequest[Any]) -> Command[list[Any]]:
+        keys = (*self.keys(request.channel, request.key), *request.marks)
+        return scripts.READ.command(keys, (self.now(), request.key), read_only=True)
+
+    def _write(self, request: EditRequest[Any], edit: SuppressionEdit) -> Command[int]:
+        keys = (*self.keys(request.channel, request.key), *request.marks)
+        renewed = edit.unless_renewed_after or ""
+        arguments = "", request.key, edit.fingerprint, edit.encode(), renewed
+        return scripts.WRITE.command(keys, arguments)

@@ -1,0 +1,220 @@
+"""Subscriptions to topics. PERSON is the hash of a person's id, and times are epoch microseconds.
+
+    PREFIX:following:PERSON   a hash from each of their topics to "TIME ID". It is written through
+                              the change log, and the two sorted sets are derived from it.
+    PREFIX:topics-of:PERSON   the same topics, for paged lists
+    PREFIX:topic:TOPIC        "PERSON TIME ID" for each subscriber
+
+Both sets are in lexical order. A person's hash is therefore a cursor that survives any change, and
+several topics can be merged without remembering who has been seen.
+"""
+
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
+from functools import partial
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from notify.core.directory.changes import FOLLOWING, PEOPLE
+from notify.core.directory.person import person_key
+from notify.core.time.times import instant
+from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key
+from notify.stores.redis.commands import Command, Script
+from notify.stores.redis.connection import Replication, SharedRedis, translated
+
+# A script blocks the server for some milliseconds with so many changes.
+_PER_SCRIPT: Final = 250
+
+TOPIC_INDEX_FUNCTIONS: Final = f"""
+-- `prefix` ends with a colon.
+local function following(prefix, person) return prefix .. '{FOLLOWING}' .. person end
+local function index_subscription(prefix, person, topic)
+  local subscribers, topics = prefix .. 'topic:' .. topic, prefix .. 'topics-of:' .. person
+  local value = redis.call('HGET', following(prefix, person), topic)
+  redis.call('ZREMRANGEBYLEX', subscribers, '(' .. person, '(' .. person .. '!')
+  if value then
+    redis.call('ZADD', subscribers, 0, person .. ' ' .. value)
+    redis.call('ZADD', topics, 0, topic)
+  else
+    redis.call('ZREM', topics, topic)
+  end
+end
+-- Makes the sorted sets agree with a person's hash. It writes nothing if they do.
+local function index_subscriptions(prefix, person)
+  local fields = read_hash(following(prefix, person))
+  for _, topic in ipairs(redis.call('ZRANGE', prefix .. 'topics-of:' .. person, 0, -1)) do
+    if not fields[topic] then index_subscription(prefix, person, topic) end
+  end
+  for topic, value in pairs(fields) do
+    if not (redis.call('ZSCORE', prefix .. 'topic:' .. topic, person .. ' ' .. value)
+      and redis.call('ZSCORE', prefix .. 'topics-of:' .. person, topic)) then
+      index_subscription(prefix, person, topic)
+    end
+  end
+end
+"""
+"""They need ``CHANGE_FUNCTIONS``."""
+
+_PRELUDE: Final = (
+    CHANGE_FUNCTIONS
+    + TOPIC_INDEX_FUNCTIONS
+    + f"local log, prefix, by, PEOPLE = KEYS[1], ARGV[1] .. ':', ARGV[2], '{PEOPLE}'"
+)
+# Further arguments: the caller's time; then a topic, a hash, and an id or "" to unsubscribe, for
+# each change. Returns how many subscriptions were added, and how many removed.
+_CHANGE: Final = Script(
+    _PRELUDE
+    + """
+-- By the earlier of two clocks, so that a broadcast which follows at once is not due before it.
+local t = redis.call('TIME')
+local now, added, removed = math.min(t[1] * 1000000 + t[2], tonumber(ARGV[3])), 0, 0
+for n = 4, #ARGV, 3 do
+  local topic, person, id = unpack(ARGV, n, n + 2)
+  local key = following(prefix, person)
+  if id == '' then
+    if change(log, key, 'unsubscribed', by, {}, {topic}) then removed = removed + 1 end
+  else
+    local erased = tonumber(redis.call('HGET', prefix .. PEOPLE .. person, 'erased')) or 0
+    local since = tonumber(string.match(redis.call('HGET', key, topic) or '0', '^%d+'))
+    if since <= erased then
+      local at = string.format('%.0f', math.max(now, erased + 1))
+      change(log, key, 'subscribed', by, {[topic] = at .. ' ' .. id})
+      added = added + 1
+    end
+  end
+  index_subscription(prefix, person, topic)
+end
+return {added, removed}
+"""
+)
+_ERASE: Final = Script(
+    _PRELUDE
+    + """
+local key = following(prefix, ARGV[3])
+local count = redis.call('HLEN', key)
+forget(log, key, by)
+index_subscriptions(prefix, ARGV[3])
+return count
+"""
+)
+
+
+class Subscription(NamedTuple):
+    """The person with this ``id`` has followed ``topic`` ``since`` that time."""
+
+    topic: str
+    id: str
+    since: datetime
+
+
+class TopicChange(NamedTuple):
+    """How many subscriptions are new, and how many have ended."""
+
+    added: int = 0
+    removed: int = 0
+
+
+class TopicStore:
+    """Stores people's subscriptions to topics in Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change, and a
+    ``key`` is the hash of a person's id.
+    """
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+
+    def change(self, changes: Iterable[tuple[str, str, bool]], *, by: str) -> TopicChange:
+        """Subscribes and unsubscribes people. A repeat changes nothing.
+
+        Each change has a topic, a person's id, and whether the person follows the topic.
+        """
+        rest, added, removed = iter(changes), 0, 0
+        while page := [*islice(rest, _PER_SCRIPT)]:
+            parts = (p for topic, id, on in page for p in (topic, person_key(id), id if on else ""))
+            arguments = self._prefix, by, time.time_ns() // 1000, *parts
+            written: Command[list[int]] = _CHANGE.command([log_key(self._prefix)], arguments)
+            self._replication.confirm(self._prefix, written)
+            added, removed = added + written.reply[0], removed + written.reply[1]
+        return TopicChange(added, removed)
+
+    def erase(self, key: str, *, by: str) -> int:
+        """Deletes a person's subscriptions with their history, and returns their number."""
+        erased = _ERASE.command([log_key(self._prefix)], (self._prefix, by, key), int)
+        self._replication.confirm(self._prefix, erased)
+        return erased.reply
+
+    def sizes(self, topics: Sequence[str]) -> list[int]:
+        """Counts the subscribers of each topic."""
+        counts = [Command[int]("ZCARD", self._topic(each), read_only=True) for each in topics]
+        if counts:
+            self._redis.execute(*counts)
+        return [each.reply for each in counts]
+
+    def subscribers(self, limits: Mapping[str, int], after: str) -> list[dict[str, Subscription]]:
+        """Returns for each topic up to so many subscribers that follow a key, by their keys."""
+        reads = [
+            Command(
+                *("ZRANGEBYLEX", self._topic(topic), f"({after}!", "+", "LIMIT", 0, limit),
+                parse=partial(_read_subscribers, topic),
+                read_only=True,
+            )
+            for topic, limit in limits.items()
+        ]
+        if reads:
+            self._redis.execute(*reads)
+        return [each.reply for each in reads]
+
+    def topics_of(self, key: str, after: str = "", limit: int = -1) -> list[Subscription]:
+        """Returns a person's subscriptions to the topics whose names follow ``after``."""
+        names: Command[list[str]] = Command(
+            *("ZRANGEBYLEX", f"{self._prefix}:topics-of:{key}", f"({after}", "+"),
+            *("LIMIT", 0, limit),
+            read_only=True,
+        )
+        self._redis.execute(names)
+        if not names.reply:
+            return []
+        values = self._values_command(key, names.reply)
+        self._redis.execute(values)
+        return [_read(*each) for each in zip(names.reply, values.reply, strict=True) if each[1]]
+
+    def times_command(self, key: str, topics: Sequence[str]) -> Command[dict[str, datetime]]:
+        """Reads since when a person follows each of these topics, in another step's round trip."""
+
+        def parse(values: Sequence[str | None]) -> dict[str, datetime]:
+            found = zip(topics, values, strict=True)
+            return {topic: _read(topic, value).since for topic, value in found if value}
+
+        command = self._values_command(key, topics)
+        command.parse = parse
+        return command
+
+    def scan(self) -> Iterator[Subscription]:
+        """Yields all subscriptions, in no order. It scans the whole database."""
+        client: Any = self._redis.client
+        with translated(client):
+            keys = client.scan_iter(f"{self._prefix}:{FOLLOWING}*", count=5000)
+            while page := [*islice(keys, _PER_SCRIPT)]:
+                reads = [Command[dict[str, str]]("HGETALL", key, read_only=True) for key in page]
+                self._redis.execute(*reads)
+                yield from (_read(*each) for read in reads for each in read.reply.items())
+
+    def _values_command(self, key: str, topics: Sequence[str]) -> Command[Any]:
+        return Command("HMGET", f"{self._prefix}:{FOLLOWING}{key}", *topics, read_only=True)
+
+    def _topic(self, topic: str) -> str:
+        return f"{self._prefix}:topic:{topic}"
+
+
+def _read(topic: str, value: str) -> Subscription:
+    micros, _, id = value.partition(" ")
+    return Subscription(topic, id, instant(micros))
+
+
+def _read_subscribers(topic: str, members: Iterable[str]) -> dict[str, Subscription]:
+    parts = (member.partition(" ") for member in members)
+    return {key: _read(topic, value) for key, _, value in parts}

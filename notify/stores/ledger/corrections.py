@@ -1,0 +1,232 @@
+"""Changes to a record that need no claim: replays, late receipts, withdrawals and erasure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from enum import Enum
+from typing import Any
+
+from notify.core.deadletter import DeadLetter
+from notify.core.directory.preferences import ERASED_TEXT
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.message import Envelope
+from notify.core.outcomes import Reason
+from notify.core.workflows.runs import EVENT, PERSON, ROUTER, HistoryKind
+from notify.formats.recipients import hash_recipient, mask
+from notify.stores.ledger import scripts
+from notify.stores.ledger.admissions import admission_keys, record_and_note_keys
+from notify.stores.ledger.base import LedgerBase, milliseconds
+from notify.stores.ledger.cancellations import selectors, tags
+from notify.stores.ledger.claims import lookup_details
+from notify.stores.ledger.digests import Digest
+from notify.stores.ledger.outcomes import provider_parts
+from notify.stores.ledger.records import HistoryEntry, NextStep
+from notify.stores.ledger.second_tries import drop_command
+from notify.stores.ledger.stream import encode_entry
+from notify.stores.redis.connection import Command
+
+
+class UnqueuedEnd(Enum):
+    """What the ledger has of a notification that was to be ended before reaching its queue."""
+
+    CLAIMED = -1
+    """A worker has had it, so it was queued after all."""
+    ENDED = 0
+    UNPUBLISHED = 1
+    """It has ended, and its dead letter is still to be published."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NewGeneration:
+    """A request to replay a dead letter as the generation of ``envelope``.
+
+    ``archived`` and ``content_hash`` are the attempt and the content's hash of the dead letter.
+    """
+
+    envelope: Envelope
+    retention: float
+    archived: int
+    content_hash: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplayResult:
+    """The ledger's ``answer`` to a replay: "ok", "sent", "in flight" or "conflict".
+
+    If it is not "ok", ``generation`` and ``state`` say what the ledger found.
+    """
+
+    answer: str
+    generation: int
+    state: str = ""
+
+    @property
+    def ok(self) -> bool:
+        return self.answer == "ok"
+
+
+class CorrectionSteps(LedgerBase):
+    """The changes that operators, the beat and the archiver make to records without a claim."""
+
+    def replay(self, replays: Sequence[NewGeneration]) -> list[ReplayResult]:
+        """Opens a new generation for each notification, each in one atomic step."""
+
+        def parse(reply: Sequence[Any]) -> ReplayResult:
+            state = reply[2] if len(reply) > 2 else reply[0]
+            return ReplayResult(answer=reply[0], generation=int(reply[1]), state=state)
+
+        commands = []
+        for replay in replays:
+            envelope = replay.envelope
+            arguments = (
+                envelope.generation,
+                envelope.notification.content_hash,
+                milliseconds(replay.retention),
+                envelope.routing_key,
+                envelope.first_queued.isoformat(),
+                replay.archived,
+                replay.content_hash,
+                lookup_details(envelope),
+            )
+            partition = self.partitions.of(envelope.notification.id)
+            key = partition.key(envelope.notification.id)
+            commands.append(partition.own(scripts.REPLAY.command([key], arguments, parse)))
+        self.partitions.execute(*commands)
+        return [command.reply for command in commands]
+
+    def confirm_delivery(self, record: NotificationRecord) -> bool:
+        """Records that a dead letter has arrived after all, as a receipt says.
+
+        Returns False, and changes nothing, unless that generation is the latest and is dead.
+        """
+        provider = provider_parts(record.provider or "", record.provider_id or "")
+        arguments = record.generation, provider
+        partition = self.partitions.of(record.id)
+        keys = [partition.key(record.id)]
+        changed: Command[int] = scripts.CONFIRM_DELIVERY.command(keys, arguments)
+        self.partitions.confirm(partition, changed)
+        return bool(changed.reply)
+
+    def end_unqueued(self, letter: DeadLetter, request_hash: str, kept: float) -> bool:
+        """Ends a notification that never reached its queue, unless a worker has had its id.
+
+        A cancelled one gets a record in the archive, and no dead letter. For any other, it returns
+        True until the caller has published ``letter`` and called ``mark_published``.
+        """
+        self.partitions.execute(ended := self.end_unqueued_command(letter, request_hash, kept))
+        return ended.reply is UnqueuedEnd.UNPUBLISHED
+
+    def end_unqueued_command(
+        self, letter: DeadLetter, request_hash: str, kept: float
+    ) -> Command[UnqueuedEnd]:
+        """Like ``end_unqueued``, as a command for ``partitions.execute``."""
+        id, channel, recipient = letter.id or "", letter.channel or "", letter.recipient or ""
+        accepted, fields = letter.first_queued or letter.dead_at, letter.notification or {}
+        entry = encode_entry(
+            id=id,
+            generation=letter.generation,
+            state=State.CANCELLED,
+            channel=channel,
+            priority=letter.priority,
+            masked=mask(recipient),
+            recipient_key=hash_recipient(channel, recipient),
+            accepted=accepted.timestamp(),
+            template=fields.get("template"),
+            labels=letter.labels,
+            callback=fields.get("callback"),
+            extras={"trace": letter.trace} if letter.trace and fields.get("callback") else None,
+        )
+        arguments = (
+            letter.content_hash,
+            request_hash,
+            f"{channel}.{letter.priority}",
+            accepted.isoformat(),
+            tags(selectors(id, fields.get("template"), letter.labels)),
+            NextStep(do="dead", reason=letter.reason, detail=letter.detail).to_json(),
+            entry if letter.reason == Reason.CANCELLED else "",
+            milliseconds(kept),
+        )
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.stream
+        return partition.own(scripts.END_UNQUEUED.command(keys, arguments, UnqueuedEnd))
+
+    def reopen_unqueued(self, id: str) -> None:
+        """Forgets that ``end_unqueued`` has cancelled a notification, so that it can be sent."""
+        partition = self.partitions.of(id)
+        self.partitions.confirm(partition, scripts.REOPEN_UNQUEUED.command([partition.key(id)]))
+
+    def withdraw(self, id: str, digest: Digest, *, even_if_closed: bool = False) -> bool:
+        """Takes a cancelled item out of its digest, and returns whether it is out. Safe to repeat.
+
+        An item that has ended as routed becomes cancelled. Any other meets its cancellation itself.
+        """
+        if not self.digests.withdraw(digest.id, id, even_if_closed=even_if_closed):
+            return False
+        entry = history = ""
+        if self._max_backlog and (item := self.digests.member(digest.id, id)):
+            entry = encode_entry(
+                id=id,
+                generation=item.generation,
+                state=State.CANCELLED,
+                channel=PERSON,
+                priority=item.priority,
+                masked=item.recipient,
+                recipient_key=digest.person,
+                accepted=item.first_queued,
+                template=digest.workflow,
+                labels=item.labels,
+                callback=item.callback,
+                provider=ROUTER,
+                extras={"moved": True} if item.callback and item.moved else None,
+            )
+            event = HistoryEntry(
+                generation=item.generation,
+                attempt=1,
+                at=datetime.now(UTC).isoformat(timespec="milliseconds"),
+                provider=ROUTER,
+                outcome=EVENT,
+                reason=HistoryKind.WITHDRAWN,
+                detail="cancelled, and taken out of its digest",
+                code=digest.id,
+            )
+            history = event.to_json()
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.stream
+        self.partitions.confirm(partition, scripts.RECORD_WITHDRAWN.command(keys, (entry, history)))
+        return True
+
+    def forget_admission(self, id: str) -> None:
+        """Removes the HTTP API's note of a notification that will never reach a worker."""
+        partition = self.partitions.of(id)
+        self.partitions.run(partition, scripts.DELETE_NOTE, admission_keys(partition.prefix, id))
+
+    def cancel_erased(self, id: str) -> None:
+        """Replaces the note of an erased person's scheduled notification with a cancelled record.
+
+        The id stays used, so that a repeated request does not store the notification anew.
+        """
+        partition = self.partitions.of(id)
+        step = NextStep(do="dead", reason=Reason.CANCELLED, detail=ERASED_TEXT)
+        keys = record_and_note_keys(partition, id)
+        self.partitions.run(partition, scripts.CANCEL_NOTED, keys, [step.to_json()])
+
+    def cancel_erased_items(self, digest: Digest) -> None:
+        """Marks the routed items of an erased person's unsent digest as cancelled.
+
+        Unlike ``withdraw``, it writes no record for the archive, which would name the person.
+        """
+        for page in self.digests.all_members(digest):
+            for id in page:
+                partition = self.partitions.of(id)
+                keys = partition.key(id), partition.stream
+                self.partitions.run(partition, scripts.RECORD_WITHDRAWN, keys, ("", ""))
+
+    def erase(self, id: str) -> bool:
+        """Removes the providers' answers and ids from a record. Returns False if there is none.
+
+        The copy for a second try is deleted too.
+        """
+        partition = self.partitions.of(id)
+        erased: Command[int] = scripts.ERASE.command(record_and_note_keys(partition, id))
+        self.partitions.confirm(partition, erased, drop_command(partition, [id]))
+        return bool(erased.reply)

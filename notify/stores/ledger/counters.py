@@ -1,0 +1,110 @@
+"""The counter by which a restored or emptied Redis is recognized as being behind the archive.
+
+After the archive has changed, the archiver raises the counter in Redis, waits until that is
+durable, and only then stores the value in the archive. So no restart or failover leaves Redis with
+a lower value than the archive has. Traffic does not raise it, so a copy cannot catch up unnoticed.
+It follows the clock, so no value is used again after both stores were restored.
+
+Home's counter is in the hash of ``stores.directory.loss_watch``. A cluster's partitions have it in
+their markers.
+"""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Final
+
+from notify.config.settings import RedisSettings
+from notify.core.storage.archive_meta import COUNTER, partition_counter
+from notify.errors import ShardUnavailable
+from notify.stores.directory.changes import state_key
+from notify.stores.directory.loss_watch import WATCH_FUNCTIONS
+from notify.stores.ledger.partitions import Partition, Partitions
+from notify.stores.redis.connection import Command, Script
+
+COUNTER_FIELD: Final = "counter"
+
+# Returns -1 for a marker that a move has closed.
+_READ: Final = Script("""
+if redis.call('TYPE', KEYS[1])['ok'] == 'string' then return -1 end
+return tonumber(redis.call('HGET', KEYS[1], 'counter')) or 0
+""")
+# ARGV: the archive's value
+_NEXT: Final = Script(
+    WATCH_FUNCTIONS + "watch_restore(KEYS[1], '0:' .. ARGV[1]) return raise_counter(KEYS[1], 0)"
+)
+# ARGV: a field, the least value that it must have, and its new value
+_RAISE: Final = Script("""
+if redis.call('TYPE', KEYS[1])['ok'] ~= 'hash' then return end
+local value = tonumber(redis.call('HGET', KEYS[1], ARGV[1])) or 0
+if value >= tonumber(ARGV[2]) and value < tonumber(ARGV[3]) then
+  redis.call('HSET', KEYS[1], ARGV[1], ARGV[3])
+end
+""")
+
+
+class DurableCounters:
+    """Maintains the counters that show whether Redis has lost data that the archive has.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``, and pass over a shard that is down.
+    ``archived`` are the rows of the archive's ``meta``, which must be read before the call.
+    """
+
+    def __init__(self, partitions: Partitions) -> None:
+        self._partitions = partitions
+        self._state = state_key(partitions.home.prefix)
+
+    def behind(self, archived: Mapping[str, int]) -> list[Partition]:
+        """Returns the partitions, including the main Redis, that have lost data.
+
+        Changes nothing.
+        """
+        places = {self._partitions.home, *self._partitions.all}
+        found = self._read(each for each in places if _row(each) in archived)
+        return [each for each, value in found.items() if value < archived[_row(each)]]
+
+    def advance(self, archived: Mapping[str, int], settings: RedisSettings) -> dict[str, int]:
+        """Increases the counters, and returns the archive's new rows once they are durable."""
+        partitions, home = self._partitions, self._partitions.home
+        value = int(partitions.run(home, _NEXT, [self._state], [archived.get(COUNTER, 0)]))
+        shards, durable = [], [home]
+        for own in partitions.by_shard().values() if partitions.cluster else ():
+            with suppress(ShardUnavailable):
+                partitions.execute(*(_raise(e, archived.get(_row(e), 0), value) for e in own))
+                shards.append(own)
+        partitions.wait_until_durable(home, settings)
+        for own in shards:
+            with suppress(ShardUnavailable):
+                partitions.wait_until_durable(own[0], settings)
+                durable += own
+        # A server that was restarted or replaced meanwhile has confirmed without having the value.
+        kept = [each for each, found in self._read(durable).items() if found >= value]
+        if home in kept:
+            partitions.run(home, _RAISE, [self._state], ["durable", 0, value])
+        return dict.fromkeys(map(_row, kept), value)
+
+    def catch_up(self, restored: Iterable[Partition], archived: Mapping[str, int]) -> None:
+        """Gives a cluster's partitions the archive's values, once their markers show the loss."""
+        for each in restored:
+            if each.place:
+                self._partitions.confirm(each, _raise(each, 0, archived.get(_row(each), 0)))
+
+    def _read(self, places: Iterable[Partition]) -> dict[Partition, int]:
+        reads: dict[Partition, Command[int]] = {
+            each: each.own(_READ.command([each.marker if each.place else self._state]))
+            for each in places
+        }
+        # Home is asked apart, because a shard that is down would keep it from being asked.
+        for own in ([e for e in reads if not e.place], [e for e in reads if e.place]):
+            if own:
+                with suppress(ShardUnavailable):
+                    self._partitions.execute(*(reads[each] for each in own))
+        found = {each: getattr(read, "reply", -1) for each, read in reads.items()}
+        return {each: value for each, value in found.items() if value >= 0}
+
+
+def _row(partition: Partition) -> str:
+    return partition_counter(partition.number) if partition.place else COUNTER
+
+
+def _raise(partition: Partition, least: int, value: int) -> Command[None]:
+    return partition.own(_RAISE.command([partition.marker], [COUNTER_FIELD, least, value]))

@@ -1,0 +1,80 @@
+"""Records which parents have lost a descendant, so that a repeated request can restore it.
+
+    PREFIX:incomplete:ID            exists for each ancestor of a lost notification
+    PREFIX:incomplete-members:ID    a broadcast's members who have lost something, by their hashes
+
+Both are at home, and stay until they expire. Only a descendant's own record says whether it is
+still lost.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Final
+
+from notify.stores.ledger.admissions import incomplete_key
+from notify.stores.ledger.base import LedgerBase, milliseconds
+from notify.stores.ledger.scripts import RecordField
+from notify.stores.redis.connection import Command, Script
+
+UNKNOWN_MEMBER: Final = ""
+
+# 0.5 and earlier marked a broadcast without naming its members.
+# KEYS: the members and the mark. ARGV: milliseconds to keep them, and members
+_ADD_MEMBERS: Final = Script(f"""
+if redis.call('EXISTS', KEYS[1]) < redis.call('EXISTS', KEYS[2]) then
+  redis.call('ZADD', KEYS[1], 0, '{UNKNOWN_MEMBER}')
+end
+for n = 2, #ARGV do redis.call('ZADD', KEYS[1], 0, ARGV[n]) end
+redis.call('PEXPIRE', KEYS[1], ARGV[1])
+""")
+
+# KEYS: a record
+_NOTE_REPEATED: Final = Script(f"""
+if redis.pcall('HGET', KEYS[1], '{RecordField.STATE}') == 'dead' then
+  local time = redis.call('TIME')
+  local now = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
+  redis.call('HSET', KEYS[1], '{RecordField.REPEATED_AT}', now)
+end
+""")
+
+
+class FamilyNotes(LedgerBase):
+    def add_incomplete_members(self, members: Mapping[str, Collection[str]], kept: float) -> None:
+        """Records, by broadcast id, the members whose runs or messages were lost.
+
+        Call this before ``mark_incomplete`` marks the broadcasts.
+        """
+        for id, own in members.items():
+            keys = self._members_key(id), incomplete_key(self._prefix, id)
+            self._redis.run(_ADD_MEMBERS, keys, [milliseconds(kept), *own])
+
+    def incomplete(self, ids: Collection[str]) -> set[str]:
+        """Returns the subset of these parents' ids that have ever lost a descendant."""
+        if not ids:
+            return set()
+        keys = (incomplete_key(self._prefix, id) for id in ids)
+        marks: Command[list[str | None]] = Command("MGET", *keys, read_only=True)
+        self._redis.execute(marks)
+        return {id for id, mark in zip(ids, marks.reply, strict=True) if mark}
+
+    def incomplete_members(self, id: str, after: str, limit: int) -> list[str] | None:
+        """Returns a page of the broadcast's members with a loss, or None if some are unknown."""
+        key = self._members_key(id)
+        first: Command[list[str]] = Command("ZRANGE", key, 0, 0, read_only=True)
+        page: Command[list[str]] = Command(
+            "ZRANGEBYLEX", key, f"({after}", "+", "LIMIT", 0, limit, read_only=True
+        )
+        self._redis.execute(first, page)
+        return None if first.reply in ([], [UNKNOWN_MEMBER]) else page.reply
+
+    def note_repeated(self, ids: Iterable[str]) -> None:
+        """Notes that lost notifications are queued again, so that a second loss is reported."""
+        commands: list[Command[Any]] = [
+            partition.own(_NOTE_REPEATED.command([partition.key(id)]))
+            for partition, own in self.partitions.group(ids).items()
+            for id in own
+        ]
+        if commands:
+            self.partitions.execute(*commands)
+
+    def _members_key(self, id: str) -> str:
+        return f"{self._prefix}:incomplete-members:{id}"

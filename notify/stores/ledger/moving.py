@@ -1,0 +1,388 @@
+"""Moves the ledger from the main Redis ("home") to a cluster, or back.
+
+A move can be killed at any point, and repeated.
+
+A side is closed by putting a string in the place of its markers. The claim of every release
+increments the marker, so it fails there, and so does every script that would take a missing record
+for an unknown id. Home's marker says where the ledger is, and changing it commits the move:
+
+    a hash            at home
+    moving|ORIGIN     nowhere; ORIGIN is "home" or "cluster", and has all of it
+    cluster|TIME      on the cluster, whose claims check this at home
+
+Both sides are closed while keys are copied, and the source is deleted only after the commit. Until
+it is, ``PREFIX:closed`` keeps the fields of each marker.
+
+Values are copied with ordinary commands, because the servers' versions may differ. No record is
+ever overwritten, except by one that says "sent". So a repeated page changes nothing, and a move
+loses nothing even if both sides have been in use.
+"""
+
+import json
+import secrets
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Any, Final
+
+from notify.config.settings import RedisSettings
+from notify.errors import LedgerUnavailable, ShardUnavailable
+from notify.stores.directory.changes import state_key
+from notify.stores.ledger.compaction import STORE_FUNCTIONS
+from notify.stores.ledger.counters import COUNTER_FIELD
+from notify.stores.ledger.health import ServerNeeds, check_settings
+from notify.stores.ledger.partitions import Partition, Partitions
+from notify.stores.ledger.scripts import STREAM, WORKERS, MarkerField
+from notify.stores.ledger.stream import RecordStream
+from notify.stores.ledger.tombstones import COMPACTED, TOMBSTONE_FUNCTIONS
+from notify.stores.redis.connection import Command, Script, SharedRedis
+from notify.stores.redis.durability import wait_until_durable
+
+HOME: Final = "home"
+CLUSTER: Final = "cluster"
+MOVING: Final = "moving"
+
+# The families of keys that end with an id, and what each becomes. "a" has the notes that 0.2 has
+# stored, which are strings, among the hashes of providers.
+_OF_IDS: Final = {each: each for each in ("n", "note", "run", "fan-out", "again")} | {"a": "note"}
+_LOCK_SECONDS: Final = 30
+_KEYS_PER_SCRIPT: Final = 100
+
+# KEYS: the marker. Returns its text; "home" for a hash.
+_STATE: Final = Script("""
+return redis.call('TYPE', KEYS[1])['ok'] == 'hash' and 'home' or redis.call('GET', KEYS[1])
+""")
+
+# KEYS: the marker and its copy. ARGV: the text, and 1 if this side is the origin.
+_CLOSE: Final = Script(f"""
+if redis.call('TYPE', KEYS[1])['ok'] == 'hash' then redis.call('RENAME', KEYS[1], KEYS[2]) end
+redis.call('HSETNX', KEYS[2], '{MarkerField.STEPS}', 1)
+-- An origin without a marker may have lost keys at any time until now.
+if ARGV[2] == '1' then
+  local time = redis.call('TIME')
+  local now = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
+  redis.call('HSETNX', KEYS[2], '{MarkerField.INTACT_SINCE}', now)
+end
+redis.call('SET', KEYS[1], ARGV[1])
+""")
+
+# KEYS: the marker. ARGV: its fields and their values.
+_OPEN: Final = Script("redis.call('DEL', KEYS[1]) redis.call('HSET', KEYS[1], unpack(ARGV))")
+
+# Returns the milliseconds left and the value of each key; no value for one that does not count.
+_EXPORT: Final = Script("""
+local found = {}
+for i, key in ipairs(KEYS) do
+  local kind = redis.call('TYPE', key)['ok']
+  found[i] = {redis.call('PTTL', key), kind == 'string' and redis.call('GET', key)
+    or kind == 'hash' and redis.call('HGETALL', key)}
+end
+return found
+""")
+
+# ARGV: the JSON of what _EXPORT has returned for each key.
+_IMPORT: Final = Script("""
+for i, key in ipairs(KEYS) do
+  local left, value = unpack(cjson.decode(ARGV[i]))
+  local kind = redis.call('TYPE', key)['ok']
+  if kind == 'none' or kind == 'hash' and type(value) == 'string' then
+    if type(value) == 'string' then
+      redis.call('SET', key, value)
+    else
+      for n = 1, #value, 2 do redis.call('HSET', key, value[n], value[n + 1]) end
+    end
+    if left >= 0 then redis.call('PEXPIRE', key, string.format('%.0f', left + 1)) end
+  end
+end
+""")
+
+# KEYS: a bucket. Returns each tombstone in hexadecimal: its field, a byte of padding, its value.
+_EXPORT_TOMBSTONES: Final = Script(
+    TOMBSTONE_FUNCTIONS
+    + """
+local stored, found = redis.call('HGETALL', KEYS[1]), {}
+for i = 1, #stored, 2 do found[#found + 1] = to_hex(stored[i] .. ' ' .. stored[i + 1]) end
+return found
+"""
+)
+
+# KEYS: the marker. ARGV: the prefix, and the tombstones.
+_IMPORT_TOMBSTONES: Final = Script(
+    TOMBSTONE_FUNCTIONS
+    + "open_directory(ARGV[1], true)"
+    + STORE_FUNCTIONS
+    + """
+for i = 2, #ARGV do
+  local bytes = to_bytes(ARGV[i])
+  local field, value = string.sub(bytes, 1, 12), string.sub(bytes, 14)
+  if struct.unpack('>I4', value) > now then store_tombstone(field, value) end
+end
+"""
+)
+
+# ARGV: "a" if the keys have the family of that name.
+_DELETE: Final = Script("""
+for _, key in ipairs(KEYS) do
+  if ARGV[1] ~= 'a' or redis.call('TYPE', key)['ok'] == 'string' then redis.call('UNLINK', key) end
+end
+""")
+
+# ARGV: the holder, and the seconds; 0 to give the lock up. Returns whether it was the holder's.
+_RENEW: Final = Script("""
+return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('EXPIRE', KEYS[1], ARGV[2])
+""")
+
+
+class LedgerMove:
+    """Moves the ledger's keys between the main Redis and a cluster.
+
+    Methods raise ``LedgerUnavailable``, after which the move can be repeated. ``drain`` must take
+    all records out of a stream, and call its second argument after each batch, which renews the
+    lock. ``on_copied`` gets the number of each page's keys and tombstones.
+    """
+
+    def __init__(
+        self,
+        redis: SharedRedis,
+        settings: RedisSettings,
+        *,
+        drain: Callable[[RecordStream, Callable[[], None]], None],
+        on_copied: Callable[[int], None] = lambda _: None,
+    ) -> None:
+        prefix, replicas = settings.prefix, settings.replicas
+        self._redis = redis
+        self._settings = settings
+        self._drain = drain
+        self._on_copied = on_copied
+        self._home = Partitions(redis, prefix=prefix, replicas=replicas, at_home=True)
+        self._cluster = Partitions(redis, prefix=prefix, replicas=replicas, moving=True)
+        assert self._cluster.cluster is not None
+        self._lock = f"{prefix}:move"
+        self._holder = secrets.token_hex(8)
+
+    def location(self) -> str:
+        """Returns ``HOME``, ``CLUSTER`` or ``MOVING``."""
+        return self._state()[0]
+
+    def move(self, to: str) -> None:
+        """Brings the ledger to ``HOME`` or ``CLUSTER``, wherever an earlier call has left it."""
+        source, target = (
+            (self._home, self._cluster) if to == CLUSTER else (self._cluster, self._home)
+        )
+        with self._locked():
+            location, origin = self._state()
+            if location != MOVING:
+                origin = location
+                self._delete(self._home if location == CLUSTER else self._cluster)
+            if location != to:
+                self._check(source, target)
+                self._close(origin)
+                stream = RecordStream(self._redis, prefix=self._settings.prefix, of=source)
+                self._drain(stream, self._renew)
+                with self._undisturbed(source), self._undisturbed(target):
+                    for partition, family, keys in self._keys(source):
+                        self._copy(source, target, partition, family, keys)
+                    self._wait_until_durable(target)
+                self._commit(to)
+                self._delete(source)
+
+    def _state(self) -> tuple[str, str]:
+        """Returns the ledger's location, and the rest of the marker's text."""
+        text = self._redis.run(_STATE, [self._home.home.marker])
+        if text is None:  # Home is new, or has lost its keys.
+            cluster = self._cluster
+            if any(self._ask(cluster, each, "EXISTS", _closed(each)) for each in cluster.all):
+                return MOVING, CLUSTER
+            kinds = [self._ask(cluster, each, "TYPE", each.marker) for each in cluster.all]
+            return CLUSTER if "hash" in kinds else HOME, ""
+        location, _, rest = text.partition("|")
+        return location, rest
+
+    def _check(self, source: Partitions, target: Partitions) -> None:
+        """Checks that the source responds, and that the target's settings are safe.
+
+        This raises before anything is closed, so that the ledger stays in use where it is.
+        """
+        source.execute(*(each.own(Command("EXISTS", each.marker)) for each in source.all))
+        needs = ServerNeeds(
+            file=self._settings.durability == "disk",
+            known_policy=not self._settings.assume_noeviction,
+        )
+        for shard, (first, *_) in target.by_shard().items():
+            problems = target.on_server(first, lambda each: check_settings(each, needs))
+            if problems and shard:
+                raise ShardUnavailable(shard, problems[0])
+            if problems:
+                raise LedgerUnavailable(problems[0], server="Redis")
+
+    def _close(self, origin: str) -> None:
+        """Closes the ledger on both sides, so that no script uses it during the copy.
+
+        Home comes first, and durably: from then on, no claim counts on either side.
+        """
+        for side, name, text in (
+            (self._home, HOME, f"{MOVING}|{origin}"),
+            (self._cluster, CLUSTER, MOVING),
+        ):
+            for each in side.all:
+                arguments = text, int(name == origin)
+                side.confirm(each, _CLOSE.command([each.marker, _closed(each)], arguments))
+            self._wait_until_durable(side)
+
+    def _copy(
+        self,
+        source: Partitions,
+        target: Partitions,
+        partition: Partition,
+        family: str,
+        keys: Sequence[str],
+    ) -> None:
+        pages: dict[Partition, dict[str, str]] = defaultdict(dict)
+        if family == COMPACTED:
+            for key in keys:
+                for each in source.run(partition, _EXPORT_TOMBSTONES, [key]):
+                    pages[target.of_hash(bytes.fromhex(each))][each] = ""
+        elif family in _OF_IDS:
+            for key, (left, value) in zip(keys, source.run(partition, _EXPORT, keys), strict=True):
+                if value and (family != "a" or isinstance(value, str)):
+                    id = key.removeprefix(f"{partition.prefix}:{family}:")
+                    own = target.of(id)
+                    text = json.dumps([left, value], ensure_ascii=False)
+                    pages[own][f"{own.prefix}:{_OF_IDS[family]}:{id}"] = text
+        commands: list[Command[Any]] = []
+        for own, page in pages.items():
+            if family != COMPACTED:
+                commands.append(own.own(_IMPORT.command([*page], [*page.values()])))
+                continue
+            listed = [*page]
+            for start in range(0, len(listed), _KEYS_PER_SCRIPT):
+                arguments = own.prefix, *listed[start : start + _KEYS_PER_SCRIPT]
+                commands.append(own.own(_IMPORT_TOMBSTONES.command([own.marker], arguments)))
+        if commands:
+            target.execute(*commands)
+            self._on_copied(sum(map(len, pages.values())))
+
+    def _commit(self, to: str) -> None:
+        """Opens the target, with markers that combine the values of all former markers."""
+        sides = [(side, each) for side in (self._home, self._cluster) for each in side.all]
+        former = [self._ask(side, each, "HGETALL", _closed(each)) for side, each in sides]
+
+        def values(name: str) -> list[int]:
+            return [int(each[name]) for each in former if name in each]
+
+        since = max(values(MarkerField.INTACT_SINCE), default=round(time.time() * 1000))
+        fields = [MarkerField.STEPS, max(values(MarkerField.STEPS)) + 1]
+        fields += [MarkerField.INTACT_SINCE, since]
+        counts = (MarkerField.AT_RISK, MarkerField.DROPPED)
+        sums = [part for name in counts if values(name) for part in (name, sum(values(name)))]
+        home = self._home.home
+        self._renew()
+        if to == HOME:
+            self._home.confirm(home, _OPEN.command([home.marker], [*fields, *sums]))
+        else:
+            # The archive may have counters from an earlier time on a cluster.
+            if counter := self._ask(
+                self._home, home, "HGET", state_key(home.prefix), COUNTER_FIELD
+            ):
+                fields += [COUNTER_FIELD, counter]
+            for each in self._cluster.all:
+                own = [*fields, *(() if each.number else sums)]
+                self._cluster.confirm(each, _OPEN.command([each.marker], own))
+            self._wait_until_durable(self._cluster)
+            self._renew()
+            self._home.confirm(home, Command("SET", home.marker, f"{CLUSTER}|{since}"))
+        self._wait_until_durable(self._home)
+
+    def _delete(self, side: Partitions) -> None:
+        """Deletes the keys that a committed move has left on the side that is now closed."""
+        home = self._home.home
+        if not self._ask(self._home, home, "EXISTS", _closed(home)):
+            return
+        with self._undisturbed(side):
+            for partition, family, keys in self._keys(side):
+                side.run(partition, _DELETE, keys, [family])
+        self._wait_until_durable(side)
+        for each in self._cluster.all:
+            if side is self._cluster:
+                self._ask(side, each, "SET", each.marker, HOME)
+            self._ask(self._cluster, each, "DEL", _closed(each))
+        self._ask(self._home, home, "DEL", _closed(home))
+
+    def _keys(self, side: Partitions) -> Iterator[tuple[Partition, str, list[str]]]:
+        """Yields all keys of the ledger but the markers, in pages of one partition and family."""
+        for own in side.by_shard().values():
+            for page in side.scan(own, "*"):
+                self._renew()
+                for partition, keys in page.items():
+                    families = defaultdict(list)
+                    for key in keys:
+                        family, _, rest = key.removeprefix(f"{partition.prefix}:").partition(":")
+                        if family in _OF_IDS or (family == COMPACTED and rest):
+                            families[family].append(key)
+                        elif family in (COMPACTED, STREAM, WORKERS):
+                            families[""].append(key)
+                    for family, found in families.items():
+                        for start in range(0, len(found), _KEYS_PER_SCRIPT):
+                            yield partition, family, found[start : start + _KEYS_PER_SCRIPT]
+
+    @contextmanager
+    def _undisturbed(self, side: Partitions) -> Iterator[None]:
+        """Raises if a restart, a failover or a moving slot may have hidden keys or lost writes."""
+
+        def look(partition: Partition) -> tuple[Any, ...]:
+            def ask(server: SharedRedis) -> tuple[Any, ...]:
+                client: Any = server.client
+                # A server refuses this while their slot moves, because one of the keys is missing.
+                found = client.exists(_closed(partition), f"{partition.prefix}:")
+                return client.info("server").get("run_id"), found
+
+            return side.on_server(partition, ask)
+
+        before = [*map(look, side.all)]
+        yield
+        if [*map(look, side.all)] != before:
+            raise LedgerUnavailable(
+                "a server has changed during the move: repeat it", server="Redis"
+            )
+
+    def _wait_until_durable(self, side: Partitions) -> None:
+        for first, *_ in side.by_shard().values():
+            self._renew()
+            own = self._settings.model_copy(update={"prefix": first.prefix})
+            side.confirm(first)
+            side.on_server(first, partial(wait_until_durable, settings=own, marker=first.probe))
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        """Holds the lock that allows only a single move at a time.
+
+        This waits for the lock of a killed move to expire, but raises if another move is running.
+        """
+        give_up = time.monotonic() + _LOCK_SECONDS + 1
+        taking = "SET", self._lock, self._holder, "NX", "EX", _LOCK_SECONDS
+        while not self._ask(self._home, self._home.home, *taking):
+            if time.monotonic() > give_up:
+                raise LedgerUnavailable("another command is moving the ledger", server="Redis")
+            time.sleep(0.5)
+        try:
+            yield
+        finally:
+            with suppress(LedgerUnavailable):
+                self._redis.run(_RENEW, [self._lock], [self._holder, 0])
+
+    def _renew(self) -> None:
+        if not self._redis.run(_RENEW, [self._lock], [self._holder, _LOCK_SECONDS]):
+            raise LedgerUnavailable(
+                "the move has stalled, and lost its lock: repeat it", server="Redis"
+            )
+
+    def _ask(self, side: Partitions, partition: Partition, *arguments: Any) -> Any:
+        command = partition.own(Command[Any](*arguments))
+        side.execute(command)
+        return command.reply
+
+
+def _closed(partition: Partition) -> str:
+    return f"{partition.prefix}:closed"

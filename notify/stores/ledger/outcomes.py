@@ -1,0 +1,283 @@
+"""Records the outcome of an attempt.
+
+A next step counts as unpublished until ``mark_published``: if the worker dies before that, the next
+claim returns the step instead of the right to send.
+"""
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from notify.core.channels import has_phone_numbers, has_segments
+from notify.core.copies import encode_copies
+from notify.core.fields.segments import number_of_segments
+from notify.core.kinds import WORKFLOW_KINDS
+from notify.core.lifecycle.record import State
+from notify.core.lifecycle.second_tries import FIRST
+from notify.core.message import Envelope
+from notify.core.outcomes import Accepted, Reason
+from notify.core.workflows.conditions import without_conditions
+from notify.core.workflows.runs import ROUTER
+from notify.formats.recipients import hash_recipient, mask
+from notify.formats.recipients.copies import copy_records
+from notify.formats.recipients.routes import calling_code
+from notify.stores.ledger import scripts
+from notify.stores.ledger.base import LedgerBase, milliseconds
+from notify.stores.ledger.claims import Claimed, ClaimTerms
+from notify.stores.ledger.partitions import Partition
+from notify.stores.ledger.records import HistoryEntry, NextStep
+from notify.stores.ledger.second_tries import SecondTry
+from notify.stores.ledger.stream import UNSENT_SECOND_TRY, encode_entry
+from notify.stores.redis.connection import Command
+
+_UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
+
+
+class OutcomeSteps(LedgerBase):
+    """The writes with which the owner of a claim records an attempt's outcome."""
+
+    def fail_over(
+        self,
+        id: str,
+        claim: Claimed,
+        terms: ClaimTerms,
+        *,
+        failed: HistoryEntry,
+        provider: str,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a failed attempt and the provider that is next, and renews the lease.
+
+        Returns False if the claim is no longer the caller's.
+        """
+        arguments = (
+            failed.to_json(),
+            provider,
+            milliseconds(terms.lease),
+            milliseconds(terms.retention),
+        )
+        partition = self.partitions.of(id)
+        step: Command[list[Any]] = scripts.FAIL_OVER.command(
+            (partition.key(id), partition.marker),
+            (claim.owner, claim.generation, claim.attempt, *arguments, partition.steps_seen),
+        )
+        return self._run_under_claim(partition, step, commands)
+
+    def record_sent(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        content_hash: str,
+        acceptance: Accepted,
+        retention: float,
+        envelope: Envelope | None = None,
+        commands: Sequence[Command[Any]] = (),
+        route: str = "",
+        destination: str = "",
+        second_try: SecondTry | None = None,
+        history: Sequence[HistoryEntry] = (),
+    ) -> bool:
+        """Records a delivery. Returns False if the claim is no longer the caller's.
+
+        With its ``envelope``, the same step passes the notification's record on to the archiver.
+        The route's ``destination`` becomes the record's country, if the recipient is a number.
+        """
+        provider = provider_parts(acceptance.provider, acceptance.provider_id)
+        text = _around_time(claim, content_hash, provider)
+        names = acceptance.provider, acceptance.provider_id
+        entry = self._stream_entry(
+            envelope, "sent", *names, acceptance, route, destination, second_try
+        )
+        copy = second_try.to_argument() if second_try else ""
+        outcome = ("sent", _lines(history) if history else "", "", *text, entry)
+        return self._record(id, claim, outcome, retention, commands, copy)
+
+    def record_unsent_second_try(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        attempt: HistoryEntry,
+        retention: float,
+        envelope: Envelope,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Ends a second try that no provider has accepted. The record becomes the first try's.
+
+        The archiver gets the attempts. A repeat after a lost reply returns False.
+        """
+        first, provider = replace(claim, generation=FIRST), envelope.undelivered_by
+        text = _around_time(first, envelope.notification.content_hash, provider_parts(provider, ""))
+        entry = self._stream_entry(envelope, UNSENT_SECOND_TRY, "", "")
+        outcome = ("sent", attempt.to_json(), "", *text, entry)
+        return self._record(id, claim, outcome, retention, commands)
+
+    def record_closed(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        state: State,
+        history: Sequence[HistoryEntry],
+        retention: float,
+        envelope: Envelope,
+        messages: Sequence[str] = (),
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records that a notification has ended as ``routed`` or ``skipped``.
+
+        Otherwise this behaves like ``record_sent``. ``messages`` are the ids of a run's messages.
+        The labels of an erased person are dropped.
+        """
+        content_hash = envelope.notification.content_hash  # which depends on the kind
+        if history and history[-1].reason == Reason.ERASED:
+            envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
+        notification = envelope.notification
+        suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
+        text = _around_time(claim, content_hash, f"{scripts.CLOSED}{state}|{suffixes}")
+        provider = ROUTER if notification.kind in WORKFLOW_KINDS else ""
+        entry = self._stream_entry(envelope, state, provider, "")
+        outcome = ("sent", _lines(history), "", *text, entry)
+        return self._record(id, claim, outcome, retention, commands)
+
+    def record_next_step(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        attempt: HistoryEntry | None,
+        events: Sequence[HistoryEntry] = (),
+        step: NextStep,
+        retention: float,
+        envelope: Envelope | None = None,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a failure together with its next step, which counts as unpublished.
+
+        Returns False if the claim is no longer the caller's. With its ``envelope``, the archiver
+        learns of a generation's first retry, so that what is stuck can be found by its recipient.
+        ``events`` are added to the history. A mere wait has no failed ``attempt``.
+        """
+        if envelope and envelope.is_second_try:  # its first try's record stays the latest
+            envelope = None
+        is_run = envelope is not None and envelope.notification.kind in WORKFLOW_KINDS
+        provider = attempt.provider if attempt else ROUTER if is_run else ""
+        entry = self._stream_entry(envelope, step.state, provider, "")
+        history = _lines([*events, attempt] if attempt else events)
+        outcome = (step.state, history, step.to_json(), "", "", entry)
+        return self._record(id, claim, outcome, retention, commands)
+
+    def add_events(self, id: str, generation: int, events: Sequence[HistoryEntry]) -> None:
+        """Adds to the history of a generation whose dead letter is not published yet."""
+        self._run(scripts.ADD_EVENTS, id, generation, _lines(events))
+
+    def mark_published(self, id: str, generation: int, attempt: int) -> None:
+        """Records that the broker has confirmed the next step of this attempt."""
+        self.partitions.execute(self.mark_published_command(id, generation, attempt))
+
+    def mark_published_command(self, id: str, generation: int, attempt: int) -> Command[str]:
+        """Like ``mark_published``, as a command for ``partitions.execute``."""
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.marker
+        return partition.own(scripts.MARK_PUBLISHED.command(keys, (generation, attempt)))
+
+    def _record(
+        self,
+        id: str,
+        claim: Claimed,
+        outcome: Sequence[str],
+        retention: float,
+        commands: Sequence[Command[Any]],
+        second_try: str = "",
+    ) -> bool:
+        partition = self.partitions.of(id)
+        step: Command[list[Any]] = scripts.RECORD.command(
+            (partition.key(id),),
+            (claim.owner, claim.generation, claim.attempt, *outcome, second_try),
+            shared_keys=(partition.marker, partition.stream),
+            shared_args=(milliseconds(retention), self._max_backlog, partition.steps_seen),
+        )
+        return self._run_under_claim(partition, step, commands)
+
+    def _stream_entry(
+        self,
+        envelope: Envelope | None,
+        state: str,
+        provider: str,
+        provider_id: str,
+        acceptance: Accepted | None = None,
+        route: str = "",
+        destination: str = "",
+        second_try: SecondTry | None = None,
+    ) -> str:
+        """Returns the entry that ``stream`` reads, or "" for none."""
+        if envelope is None or not self._max_backlog:
+            return ""
+        notification = envelope.notification
+        extras: dict[str, Any] = (
+            {"parts": acceptance.parts} if acceptance and acceptance.parts else {}
+        )
+        if notification.has_copies:
+            left_out = acceptance.left_out if acceptance else ()
+            extras["copies"] = encode_copies(copy_records(notification, left_out))
+        if acceptance and notification.tenant and notification.channel == "webhook":
+            extras["code"] = acceptance.code
+        if notification.callback and notification.trace:
+            extras["trace"] = notification.trace
+        if notification.callback and envelope.moved:
+            extras["moved"] = True
+        if route:
+            extras["route"] = route
+        if envelope.undelivered_by:
+            extras["is_second_try"] = True
+        if second_try:
+            extras["second_try_until"] = milliseconds(second_try.until.timestamp())
+        if acceptance and has_phone_numbers(notification.channel):
+            extras["country"] = destination or calling_code(notification.recipient)
+            if (acceptance.segments or notification.body) and has_segments(notification.channel):
+                extras["segments"] = acceptance.segments or number_of_segments(
+                    notification.body or ""
+                )
+        return encode_entry(
+            id=notification.id,
+            generation=envelope.generation,
+            state=state,
+            channel=notification.channel,
+            priority=notification.priority,
+            masked=mask(notification.recipient),
+            recipient_key=hash_recipient(notification.channel, notification.recipient),
+            accepted=envelope.first_queued.timestamp(),
+            template=notification.template,
+            labels=without_conditions(notification.labels),
+            callback=notification.callback,
+            provider=provider,
+            provider_id=provider_id,
+            extras=extras,
+        )
+
+    def _run_under_claim(
+        self, partition: Partition, step: Command[list[Any]], commands: Sequence[Command[Any]]
+    ) -> bool:
+        """Runs a script that needs the claim. Returns False if that is no longer the caller's."""
+        # The caller repeats the step until the replicas have it, which must not count twice.
+        pending = [each for each in commands if each.read_only or not hasattr(each, "reply")]
+        if lack := self.partitions.replicate("an outcome", partition.own(step), *pending):
+            raise lack
+        return bool(partition.note_steps(step.reply)[0] == "ok")
+
+
+def _lines(history: Sequence[HistoryEntry]) -> str:
+    return "\n".join(each.to_json() for each in history)
+
+
+def _around_time(claim: Claimed, content_hash: str, ending: str) -> tuple[str, str]:
+    """Returns the string of a sent record in two halves, between which the script puts the time."""
+    return f"v1|{claim.generation}|{claim.attempt}|{content_hash}|", f"|{ending}"
+
+
+def provider_parts(provider: str, provider_id: str) -> str:
+    """Formats the provider's name and message id for the string of a sent record."""
+    # A provider's id is free text: what would break the format, or bloat it, is left out.
+    return f"{provider[:32]}|{_UNSAFE.sub('', provider_id)[:45]}"

@@ -1,0 +1,190 @@
+"""The ledger's reads and writes for ``notify recover``.
+
+A recovery writes a final state without the notification's message, and so without a dead letter.
+A later copy of the message, such as a repeated request, then has one of three effects:
+
+    dead, with the reason "lost"   its claim reopens the record, in a new generation
+    otherwise dead or unknown      it becomes the dead letter, if that is marked as unpublished
+    sent, routed or skipped        it is dropped
+"""
+
+import json
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from notify.core.copies import encode_copies
+from notify.core.family import message_ids
+from notify.core.lifecycle.record import NotificationRecord, State
+from notify.core.lifecycle.status import CLOSED_STATES, DEAD_STATES
+from notify.core.outcomes import Reason
+from notify.core.time.times import micros
+from notify.stores.ledger import scripts
+from notify.stores.ledger.admissions import incomplete_key, record_and_note_keys
+from notify.stores.ledger.base import LedgerBase, milliseconds
+from notify.stores.ledger.cancellations import selectors, tags
+from notify.stores.ledger.outcomes import provider_parts
+from notify.stores.ledger.partitions import Partition
+from notify.stores.ledger.records import LedgerEntry, NextStep, read_record, read_run_messages
+from notify.stores.ledger.scripts import RecordField
+from notify.stores.ledger.stream import encode_entry
+from notify.stores.redis.connection import Command
+
+# A script blocks the server while it runs: a few milliseconds for so many records.
+_RECORDS_PER_SCRIPT: Final = 200
+
+
+class UnsentRecord(NamedTuple):
+    """A record that is not sent, and the ids of the messages or deliveries that it has
+    published."""
+
+    record: LedgerEntry
+    children: list[str]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FinalState:
+    """The final state that a recovery writes for a notification.
+
+    ``record`` replaces what the ledger was ``seen`` to have, and is ``kept`` for some seconds. The
+    hashes count only if the ledger has nothing. Unless the record ``is_archived`` already, it is
+    passed on to the archiver.
+    """
+
+    record: NotificationRecord
+    seen: LedgerEntry | None
+    kept: float
+    content_hash: str = ""
+    request_hash: str = ""
+    is_archived: bool = False
+    has_letter: bool = False
+
+
+class RecoverySteps(LedgerBase):
+    """The ledger's operations for ``notify recover``.
+
+    The calls that yield pages scan the whole ledger. An id may come twice.
+    """
+
+    def has_entries(self) -> bool:
+        """Whether any notification has a record or a note."""
+        return any(any(self.partitions.scan_ids(family)) for family in ("n", "note"))
+
+    def unsent(self) -> Iterator[tuple[int, list[UnsentRecord]]]:
+        """Yields each page's number of records, and the records that may still lead to a send."""
+        for ids in self.partitions.scan_ids("n"):
+            found = []
+            for partition, own in self.partitions.group(ids).items():
+                for start in range(0, len(own), _RECORDS_PER_SCRIPT):
+                    keys = [*map(partition.key, own[start : start + _RECORDS_PER_SCRIPT])]
+                    for key, *reply in self.partitions.run(partition, scripts.UNSENT, keys):
+                        id = key.removeprefix(partition.key(""))
+                        if record := read_record(id, reply):
+                            children = read_run_messages(id, reply) or message_ids(record.attempts)
+                            found.append(UnsentRecord(record, children))
+            yield len(ids), found
+
+    def end_recovered(self, endings: Sequence[FinalState]) -> set[str]:
+        """Writes each final state atomically, and returns the ids that were written.
+
+        A record that has changed since it was read is left alone.
+        """
+        ended = set[str]()
+        for partition, own in self.partitions.group(endings, lambda e: e.record.id).items():
+            commands = [_end_command(partition, each) for each in own]
+            self.partitions.confirm(partition, *commands)
+            ended.update(e.record.id for e, done in zip(own, commands, strict=True) if done.reply)
+        return ended
+
+    def is_lost_request(self, id: str, content_hash: str, request_hash: str) -> bool:
+        """Whether the id has ended as lost, and belongs to the request with these hashes."""
+        partition, hashes = self.partitions.of(id), (content_hash, request_hash)
+        keys = [partition.key(id)]
+        return bool(self.partitions.run(partition, scripts.IS_LOST_REQUEST, keys, hashes))
+
+    def reopen_lost(self, id: str) -> None:
+        """Forgets that a ``send_at`` was lost, once it is scheduled again."""
+        partition = self.partitions.of(id)
+        self.partitions.confirm(partition, scripts.REOPEN_LOST.command([partition.key(id)]))
+
+    def mark_incomplete(self, ids: Collection[str], kept: float) -> None:
+        """Notes that these parents have lost a descendant, for the responses to their repeats."""
+        keys = (incomplete_key(self._prefix, id) for id in ids)
+        if ids:
+            self._redis.execute(
+                *(Command[Any]("SET", k, 1, "PX", milliseconds(kept)) for k in keys)
+            )
+
+    def mark_loss(self, partitions: Iterable[Partition]) -> None:
+        """Notes that these partitions, or the main Redis, may have lost any write until now."""
+        for each in partitions:
+            self.partitions.confirm(each, scripts.MARK_LOSS.command([each.marker]))
+
+
+def _end_command(partition: Partition, final: FinalState) -> Command[int]:
+    record, seen = final.record, final.seen
+    earlier = [e for e in (seen.attempts if seen else ()) if e["generation"] < record.generation]
+    arguments = (
+        f"{seen.generation}|{seen.attempt}|{round(micros(seen.changed_at) / 1000)}" if seen else "",
+        final.content_hash or scripts.ANY_CONTENT,
+        final.request_hash,
+        record.generation,
+        _sent_parts(record),
+        json.dumps(_fields(final)),
+        "\n".join(map(json.dumps, [*earlier, *record.attempts])),
+        "" if final.is_archived else _stream_entry(record),
+        max(1, milliseconds(final.kept)),
+    )
+    keys = *record_and_note_keys(partition, record.id), partition.stream
+    return scripts.END_RECOVERED.command(keys, arguments)
+
+
+def _sent_parts(record: NotificationRecord) -> str:
+    """The time and the provider's parts of a record that shrinks to a string; "" for any other."""
+    if record.state in DEAD_STATES:
+        return ""
+    time = micros(record.sent_at or record.changed_at) // 1000
+    if record.state not in CLOSED_STATES:
+        return f"{time}|{provider_parts(record.provider or '', record.provider_id or '')}"
+    suffixes = (each.removeprefix(f"{record.id}:") for each in message_ids(record.attempts))
+    return f"{time}|{scripts.CLOSED}{record.state}|{','.join(suffixes)}"
+
+
+def _fields(final: FinalState) -> dict[str, str]:
+    record, labels = final.record, dict(final.record.labels)
+    step = NextStep(do="dead", reason=record.reason or Reason.UNKNOWN_OUTCOME)
+    details = {"recipient": record.recipient, "template": record.template, "labels": labels}
+    fields: dict[str, str] = {
+        RecordField.STATE: step.state,
+        RecordField.NEXT_STEP: step.to_json(),
+        RecordField.QUEUE: f"{record.channel}.{record.priority}",
+        RecordField.FIRST_QUEUED: record.created_at.isoformat(),
+        RecordField.TAGS: tags(selectors(record.id, record.template, labels)),
+        RecordField.DETAILS: json.dumps(details),
+    }
+    if not (final.has_letter or record.reason == Reason.LOST or record.state is State.CANCELLED):
+        fields[RecordField.UNPUBLISHED] = "1"
+    return fields
+
+
+def _stream_entry(record: NotificationRecord) -> str:
+    return encode_entry(
+        id=record.id,
+        generation=record.generation,
+        state=record.state,
+        channel=record.channel,
+        priority=record.priority,
+        masked=record.recipient,
+        recipient_key=record.recipient_key,
+        accepted=record.created_at.timestamp(),
+        template=record.template,
+        labels=record.labels,
+        callback=record.callback,
+        provider=record.provider or "",
+        extras={
+            "reason": record.reason,
+            "copies": encode_copies(record.copies),
+            "moved": record.moved,
+            "is_second_try": record.is_second_try,
+        },
+    )

@@ -1,0 +1,294 @@
+"""The progress of runs: the stored ("fixed") steps, and the receipts and reads of messages.
+
+A run has one hash, which is deleted when the run ends as routed or skipped, and expires otherwise:
+
+    always       the messages outside the steps, as JSON
+    digest       which digest the conditions have chosen for an item, or "none"
+    s0, s1, …    the steps in the order in which they were fixed, as JSON
+    r:MESSAGE    "1" if a receipt says that this message was delivered, "0" if it was not
+    read         "1" if the person has read the run's inbox item
+    ended        "1" if the run has ended after a fallback
+
+That fallback may still wait, and is dropped if an earlier step reaches the person meanwhile. So
+such a run keeps the hash for up to a day, without its steps and their addresses.
+
+A step is fixed before its messages are published, and never changes. An evaluation that is repeated
+after a crash therefore publishes the same messages. If Redis loses a step, it is worked out again.
+"""
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from itertools import zip_longest
+from typing import Any, Final, Self
+
+from notify.core.storage.stored_values import from_known_fields
+from notify.core.workflows.history import HistoryEvent, read_event
+from notify.stores.ledger.partitions import Partition, Partitions
+from notify.stores.ledger.tombstones import TOMBSTONE_FUNCTIONS
+from notify.stores.redis.connection import Command, Script, SharedRedis
+
+NO_DIGEST: Final = "none"
+_ALWAYS: Final = "always"
+_DIGEST: Final = "digest"
+_READ: Final = "read"
+_RECEIPT: Final = "r:"
+_MARKS_KEPT: Final = 86400
+_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
+
+# Fixes steps, unless an earlier step has reached the person. Returns the whole hash, or
+# nothing if the claim has ended. KEYS: the hash and the record. ARGV: seconds to keep the hash; the
+# claim; the number of marks; the marks that mean "reached"; fields and values
+_FIX: Final = Script("""
+local key, claim, marks = KEYS[1], ARGV[2], tonumber(ARGV[3])
+local form = claim ~= '' and redis.call('TYPE', KEYS[2])['ok']
+if form == 'string' then return false end
+if form == 'hash' then
+  local state, generation, attempt = unpack(redis.call('HMGET', KEYS[2], 's', 'g', 'a'))
+  if state ~= 'sending' or generation .. '.' .. attempt ~= claim then return false end
+end
+for i = 4, 3 + marks do
+  if redis.call('HGET', key, ARGV[i]) == '1' then return redis.call('HGETALL', key) end
+end
+for i = 4 + marks, #ARGV, 2 do redis.call('HSETNX', key, ARGV[i], ARGV[i + 1]) end
+redis.call('EXPIRE', key, ARGV[1])
+return redis.call('HGETALL', key)
+""")
+
+# Deletes a run's hash if its record has ended. KEYS: the hash and the record
+_DELETE_ENDED: Final = Script("""
+return redis.call('TYPE', KEYS[2])['ok'] == 'string' and redis.call('DEL', KEYS[1]) or 0
+""")
+
+# Leaves only the marks in a run's hash if its record has ended. KEYS: the hash and the record
+_KEEP_MARKS: Final = Script(f"""
+local key = KEYS[1]
+if redis.call('TYPE', KEYS[2])['ok'] ~= 'string' or redis.call('EXISTS', key) == 0 then return 0 end
+for _, name in ipairs(redis.call('HKEYS', key)) do
+  if name ~= 'ended' and name ~= '{_READ}' and name:sub(1, {len(_RECEIPT)}) ~= '{_RECEIPT}' then
+    redis.call('HSET', key, 'ended', 1)
+    redis.call('HDEL', key, name)
+  end
+end
+if redis.call('TTL', key) > {_MARKS_KEPT} then redis.call('EXPIRE', key, {_MARKS_KEPT}) end
+return 1
+""")
+
+# Writes one mark to each run that has a hash.
+# KEYS: the runs' hashes, and the marker. ARGV: a field and a value for each run
+_MARK: Final = Script(
+    TOMBSTONE_FUNCTIONS
+    + """
+refuse_if_closed(KEYS[#KEYS])
+for i = 1, #KEYS - 1 do
+  local key = KEYS[i]
+  if redis.call('EXISTS', key) == 1 then redis.call('HSET', key, ARGV[2 * i - 1], ARGV[2 * i]) end
+end
+"""
+)
+
+# KEYS: the runs' hashes, and the marker
+_ERASE: Final = Script(
+    TOMBSTONE_FUNCTIONS
+    + """
+refuse_if_closed(KEYS[#KEYS])
+local erased = 0
+for i = 1, #KEYS - 1 do erased = erased + redis.call('DEL', KEYS[i]) end
+return erased
+"""
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FixedStep:
+    """Everything that determines the messages of a step. Times are epoch seconds.
+
+    ``messages`` has the channel and the recipient of each message, by its id. A step has ``until``
+    and ``ends_at`` if another one follows it. With ``expires``, its messages expire when it ends.
+    """
+
+    number: int
+    messages: Mapping[str, Sequence[str]] = field(repr=False)
+    started_at: float
+    until: str | None = None
+    ends_at: float | None = None
+    expires: bool = False
+    language: str | None = None
+    zone: str | None = None
+    events: Sequence[Sequence[str]] = ()
+    """The kind, detail and code of each event that led to this step."""
+    event_fields: Sequence[Mapping[str, Any]] = ()
+    """The remaining fields of each event in ``events``."""
+    answers: Mapping[str, bool] | None = None
+    """The results of the conditions that were evaluated for this step, and for its fallback."""
+
+    @property
+    def history(self) -> list[HistoryEvent]:
+        """The events that led to this step."""
+        return [
+            read_event({"reason": kind, "detail": detail, "code": code, **(more or {})})
+            for (kind, detail, code), more in zip_longest(self.events, self.event_fields)
+        ]
+
+    def to_json(self) -> str:
+        names = (*_STEP_FIELDS, "answers") if self.answers else _STEP_FIELDS
+        return _encode({name: getattr(self, name) for name in names})
+
+    @classmethod
+    def from_json(cls, text: str) -> Self:
+        return from_known_fields(cls, json.loads(text))
+
+
+_STEP_FIELDS: Final = tuple(each.name for each in fields(FixedStep) if each.name != "answers")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RunState:
+    """A run's progress, as stored in Redis.
+
+    ``receipts`` says for a message's id whether it was delivered.
+    """
+
+    always: FixedStep | None = None
+    steps: tuple[FixedStep, ...] = ()
+    receipts: Mapping[str, bool] = field(default_factory=dict)
+    read: bool = False
+    digest: str | None = None
+
+    @property
+    def current(self) -> FixedStep | None:
+        return self.steps[-1] if self.steps else None
+
+    @property
+    def messages(self) -> dict[str, Sequence[str]]:
+        """The channel and the recipient of every message so far, by its id."""
+        fixed = filter(None, (self.always, *self.steps))
+        return {id: message for step in fixed for id, message in step.messages.items()}
+
+
+class ClaimEnded(Exception):
+    """An evaluation has outlasted its claim, and must publish no further step."""
+
+
+class Runs:
+    """Stores the steps of runs in progress, with their receipts and reads.
+
+    Thread-safe. Every method raises ``LedgerUnavailable``. Writes wait for the replicas.
+    """
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+        self._partitions = Partitions(redis, prefix=prefix, replicas=replicas)
+
+    def get(self, run_id: str) -> RunState:
+        command = self.get_command(run_id)
+        self._partitions.execute(command)
+        return command.reply
+
+    def get_command(self, run_id: str) -> Command[RunState]:
+        """Returns a command that reads a run's progress in the round trip of another step."""
+        partition = self._partitions.of(run_id)
+        key = _key(partition, run_id)
+        return partition.own(Command("HGETALL", key, parse=_read_state, read_only=True))
+
+    def fix(
+        self,
+        run_id: str,
+        seen: RunState,
+        *,
+        always: FixedStep | None = None,
+        step: FixedStep | None = None,
+        digest: str | None = None,
+        keep: float,
+        claim: tuple[int, int] | None = None,
+    ) -> RunState:
+        """Stores a run's ``always`` messages, choice of ``digest`` or next ``step`` as final.
+
+        The step follows those in ``seen``. Returns the run's stored progress. What is stored
+        already stays. Nothing is stored if a receipt or a read has meanwhile shown that a
+        step of ``seen`` reached the person. ``keep`` is in seconds.
+
+        ``claim`` is the caller's generation and attempt. Raises ``ClaimEnded`` if the run has gone
+        on without it, as while its worker was frozen.
+        """
+        new = {_ALWAYS: always, f"s{len(seen.steps)}": step}
+        texts = {name: each.to_json() for name, each in new.items() if each}
+        values = [part for item in texts.items() for part in item]
+        if digest:
+            values += _DIGEST, digest
+        written = {text: new[name] for name, text in texts.items()}
+        marks = [mark for each in seen.steps for mark in _marks_of_success(each)]
+        arguments = int(keep), ".".join(map(str, claim or ())), len(marks), *marks, *values
+        partition = self._partitions.of(run_id)
+        keys = _key(partition, run_id), partition.key(run_id)
+        command: Command[Any] = _FIX.command(keys, arguments)
+        self._partitions.confirm(partition, command)
+        if command.reply is None:
+            raise ClaimEnded("the lease ended before the step was stored")
+        return _read_state(command.reply, known=written)
+
+    def note_receipts(self, receipts: Iterable[tuple[str, str, bool]]) -> None:
+        """Notes for each run id and message id whether that message was delivered."""
+        self._mark([(run, _RECEIPT + id, int(delivered)) for run, id, delivered in receipts])
+
+    def mark_read(self, run_ids: Iterable[str]) -> None:
+        """Notes that the inbox items of these runs were read. A run without a hash is ignored."""
+        self._mark([(run, _READ, 1) for run in run_ids])
+
+    def delete_command(self, run_id: str, *, keep_marks: bool = False) -> Command[int]:
+        """Deletes a run's hash, in the round trip that ends the run, and only if it has ended.
+
+        With ``keep_marks``, the hash loses its steps, and goes on taking receipts and reads.
+        """
+        partition = self._partitions.of(run_id)
+        keys = _key(partition, run_id), partition.key(run_id)
+        script = _KEEP_MARKS if keep_marks else _DELETE_ENDED
+        return partition.own(script.command(keys, read_only=True))  # it is safe to repeat
+
+    def erase(self, run_ids: Iterable[str]) -> int:
+        """Deletes the steps of these runs, which hold addresses. Returns how many runs had any."""
+        erased = 0
+        for partition, own in self._partitions.group(run_ids).items():
+            keys = *(_key(partition, each) for each in own), partition.marker
+            command: Command[int] = _ERASE.command(keys)
+            self._partitions.confirm(partition, command)
+            erased += command.reply
+        return erased
+
+    def _mark(self, marks: Sequence[tuple[str, str, int]]) -> None:
+        for partition, own in self._partitions.group(marks, lambda mark: mark[0]).items():
+            keys = *(_key(partition, run) for run, _, _ in own), partition.marker
+            arguments = [part for _, name, value in own for part in (name, value)]
+            self._partitions.confirm(partition, _MARK.command(keys, arguments))
+
+
+def _key(partition: Partition, run_id: str) -> str:
+    return f"{partition.prefix}:run:{run_id}"
+
+
+def _marks_of_success(step: FixedStep) -> list[str]:
+    if step.until == "delivered":
+        return [_RECEIPT + id for id in step.messages]
+    return [_READ] if step.until == "read" else []
+
+
+def _read_state(reply: Any, known: Mapping[str, FixedStep | None] | None = None) -> RunState:
+    """Reads the hash, which a script returns as a flat list. ``known`` has steps by their JSON."""
+
+    def read_step(text: str) -> FixedStep:
+        return (known and known.get(text)) or FixedStep.from_json(text)
+
+    stored = reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+    steps: list[FixedStep] = []
+    while text := stored.get(f"s{len(steps)}"):
+        steps.append(read_step(text))
+    return RunState(
+        always=read_step(stored[_ALWAYS]) if _ALWAYS in stored else None,
+        steps=tuple(steps),
+        receipts={
+            name.removeprefix(_RECEIPT): value == "1"
+            for name, value in stored.items()
+            if name.startswith(_RECEIPT)
+        },
+        read=_READ in stored,
+        digest=stored.get(_DIGEST),
+    )

@@ -1,0 +1,203 @@
+"""Notes of the notifications that wait before their first attempt.
+
+A recipient's throttle delays such a notification, or it waits for a provider. It has not been
+claimed, so the ledger has no record of it. The notes let a lookup find it by its id or its
+recipient. They only inform, and they expire on their own. A note is a JSON array to which later
+versions may only append.
+
+| key | content |
+|---|---|
+| ``held:ID`` | the note |
+| ``held-for:HASH`` | a recipient's ids, by the end of their waits |
+| ``held-in:QUEUE`` | a work queue's ids that wait for another cause than the throttle |
+| ``held-over:QUEUE`` | exists while more of those wait than get a note |
+"""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from itertools import starmap
+from typing import Any, Final
+
+from notify.core.message import Envelope
+from notify.core.time.times import micros
+from notify.formats.recipients import hash_recipient, mask
+from notify.stores.directory.erasures import mark_key
+from notify.stores.ledger.partitions import scan_names
+from notify.stores.redis.connection import Command, Script, SharedRedis
+
+# A notification that returns from its delay queue may still wait behind a backlog.
+_KEPT_LONGER: Final = timedelta(hours=1)
+MAX_WAITS: Final = 10_000
+"""So many notifications of a work queue get the note of a wait at one time."""
+# Seconds for which a wait that is over still counts towards ``MAX_WAITS``.
+_COUNTED_LONGER: Final = 60
+
+# KEYS: the note, the recipient's ids, and the mark of the recipient's erasure
+_FUNCTIONS: Final = """
+local id, note, ends, kept, expired, created = unpack(ARGV)
+local function is_erased()
+  return tonumber(redis.call('GET', KEYS[3]) or '-1') >= tonumber(created)
+end
+local function keep(key)
+  if redis.call('PTTL', key) < tonumber(kept) then redis.call('PEXPIRE', key, kept) end
+end
+local function write()
+  redis.call('SET', KEYS[1], note, 'PX', kept)
+  redis.call('ZREMRANGEBYSCORE', KEYS[2], '-inf', expired)
+  redis.call('ZADD', KEYS[2], ends, id)
+  keep(KEYS[2])
+end
+"""
+_NOTE: Final = Script(_FUNCTIONS + "if not is_erased() then write() end")
+# Further KEYS: the queue's ids, and the mark of their overflow. Returns 0 if there is no room.
+# A throttle's note stays, because a recovery needs it.
+_NOTE_WAIT: Final = Script(
+    _FUNCTIONS
+    + """
+local over, most, overflow_kept = unpack(ARGV, 7)
+local old = redis.call('GET', KEYS[1])
+if is_erased() or (old and cjson.decode(old)[10] ~= false) then return 1 end
+redis.call('ZREMRANGEBYSCORE', KEYS[4], '-inf', over)
+if redis.call('ZCARD', KEYS[4]) >= tonumber(most) and not redis.call('ZSCORE', KEYS[4], id) then
+  if redis.call('TTL', KEYS[5]) < tonumber(overflow_kept) then
+    redis.call('SET', KEYS[5], 1, 'EX', overflow_kept)
+  end
+  return 0
+end
+redis.call('ZADD', KEYS[4], ends, id)
+keep(KEYS[4])
+write()
+return 1
+"""
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WaitNote:
+    """The note of a notification that waits for its recipient's throttle, or for a provider.
+
+    The wait began ``at`` a time, and the throttle holds the notification ``until`` another. Unless
+    the wait is ``by_throttle``, both times are equal.
+    """
+
+    at: datetime
+    until: datetime
+    first_queued: datetime
+    channel: str
+    priority: str
+    recipient: str
+    """The masked recipient."""
+    template: str | None
+    labels: Mapping[str, str]
+    recipient_key: str = ""
+    by_throttle: bool = True
+
+
+class WaitNotes:
+    """Stores the notes of notifications that wait before their first attempt.
+
+    Thread-safe. Every method raises ``LedgerUnavailable``.
+    """
+
+    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+        self._redis = redis
+        self._prefix = prefix
+
+    def note(self, envelope: Envelope, now: datetime, seconds: float) -> None:
+        """Notes that the throttle delays a notification for so many seconds."""
+        self._redis.run(_NOTE, *self._writing(envelope, now, seconds, by_throttle=True))
+
+    def note_wait(self, envelope: Envelope, now: datetime, seconds: float) -> bool:
+        """Notes a wait for another cause. Returns False if its queue has ``MAX_WAITS`` already."""
+        keys, arguments = self._writing(envelope, now, seconds, by_throttle=False)
+        keys += self._counted(*envelope.queue), self._overflow(*envelope.queue)
+        arguments += now.timestamp() - _COUNTED_LONGER, MAX_WAITS, int(seconds) + _COUNTED_LONGER
+        return bool(self._redis.run(_NOTE_WAIT, keys, arguments))
+
+    def _writing(
+        self, envelope: Envelope, now: datetime, seconds: float, *, by_throttle: bool
+    ) -> tuple[list[str], list[Any]]:
+        """Returns the keys and arguments that both scripts take."""
+        delayed, ends = envelope.notification, now + timedelta(seconds=seconds)
+        times = [e.timestamp() for e in (now, ends if by_throttle else now, envelope.first_queued)]
+        details = [delayed.channel, delayed.priority, mask(delayed.recipient), delayed.template]
+        key = hash_recipient(delayed.channel, delayed.recipient)
+        values = [*times, *details, dict(delayed.labels), key, by_throttle]
+        note = json.dumps(values, separators=(",", ":"))
+        kept = int((seconds + _KEPT_LONGER.total_seconds()) * 1000)
+        index, expired = self._index(delayed.channel, delayed.recipient), now - _KEPT_LONGER
+        return (
+            [self._key(delayed.id), index, mark_key(self._prefix, key)],
+            [
+                delayed.id,
+                note,
+                ends.timestamp(),
+                kept,
+                expired.timestamp(),
+                micros(delayed.created_at),
+            ],
+        )
+
+    def has_overflow(self, queues: Sequence[tuple[str, str]]) -> bool:
+        """Whether notifications of these channels and priorities wait without a note."""
+        return bool(queues and self._execute("EXISTS", *starmap(self._overflow, queues)))
+
+    def get(self, id: str) -> WaitNote | None:
+        """Returns the latest delay of a notification, which may be over."""
+        return self.get_many([id]).get(id)
+
+    def get_many(self, ids: Sequence[str]) -> dict[str, WaitNote]:
+        """Like ``get``, for those that have one, in one round trip."""
+        notes = self._execute("MGET", *map(self._key, ids)) if ids else []
+        return {id: _read_note(each) for id, each in zip(ids, notes, strict=True) if each}
+
+    def all_ids(self) -> Iterator[list[str]]:
+        """Yields pages of the ids that have a note. It scans the whole database."""
+        return scan_names(self._redis, self._key(""))
+
+    def ids(self, channel: str, recipient: str, limit: int | None = None) -> list[str]:
+        """Returns the ids that were delayed for a recipient lately, the longest delay first."""
+        last = -1 if limit is None else limit - 1
+        return list(self._execute("ZREVRANGE", self._index(channel, recipient), 0, last))
+
+    def erase(self, channel: str, recipient: str) -> None:
+        """Removes a recipient's notes. The mark of the erasure prevents new ones."""
+        notes = map(self._key, self.ids(channel, recipient))
+        self._execute("DEL", self._index(channel, recipient), *notes)
+
+    def _execute(self, *arguments: Any) -> Any:
+        command: Command[Any] = Command(*arguments)
+        self._redis.execute(command)
+        return command.reply
+
+    def _key(self, id: str) -> str:
+        return f"{self._prefix}:held:{id}"
+
+    def _index(self, channel: str, recipient: str) -> str:
+        return f"{self._prefix}:held-for:{hash_recipient(channel, recipient)}"
+
+    def _counted(self, channel: str, priority: str) -> str:
+        return f"{self._prefix}:held-in:{channel}.{priority}"
+
+    def _overflow(self, channel: str, priority: str) -> str:
+        return f"{self._prefix}:held-over:{channel}.{priority}"
+
+
+def _read_note(note: str) -> WaitNote:
+    values = json.loads(note)
+    at, until, first_queued = (datetime.fromtimestamp(each, UTC) for each in values[:3])
+    channel, priority, recipient, template, labels = values[3:8]
+    return WaitNote(
+        at=at,
+        until=until,
+        first_queued=first_queued,
+        channel=channel,
+        priority=priority,
+        recipient=recipient,
+        template=template,
+        labels=labels,
+        recipient_key=values[8] if values[8:] else "",
+        by_throttle=values[9] if values[9:] else True,
+    )

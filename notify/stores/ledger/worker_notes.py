@@ -1,0 +1,117 @@
+"""``PARTITION:workers``: the workers' notes, which show whether a restart may have lost claims.
+
+A new Redis process, after a restart or a failover, may lack its predecessor's last writes. Only the
+worker that made a lost claim can know of it. So a worker has a durable note before its first claim,
+renews it, and removes it when it stops cleanly. A new process awaits the worker of each note:
+
+- If each returns, and none has seen a step that the process lacks, no claim was lost.
+- Otherwise the restart *counts*. CLAIM then takes a redelivered message from before it for unknown.
+
+Nobody is awaited whose claims were on disk or on the promoted replica before it sent.
+"""
+
+import secrets
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Final
+
+from notify.config.settings import RedisSettings
+from notify.errors import LedgerUnavailable
+from notify.runtime.loop import in_thread
+from notify.stores.ledger import scripts
+from notify.stores.ledger.partitions import Partition, Partitions
+from notify.stores.redis.connection import Command
+from notify.stores.redis.durability import fsync_policy
+
+RENEW_EVERY: Final = 5.0
+"""Seconds. ``scripts.RESTART_FUNCTIONS`` awaits a worker three times as long."""
+# A worker relies on its note for half as long as other workers leave it alone.
+_VALID_FOR: Final = 30.0
+
+
+class WorkerNotes:
+    """One worker's notes, which it has from ``begin`` until ``end``. Thread-safe."""
+
+    def __init__(self, partitions: Partitions) -> None:
+        self._partitions = partitions
+        self._settings: RedisSettings | None = None
+        self._id = secrets.token_hex(8)
+        self._durable: set[Partition] = set()
+        self._valid_until: dict[Partition, float] = {}
+
+    def begin(self, settings: RedisSettings) -> None:
+        """Makes every later claim require a note. Call ``renew`` from now on."""
+        self._settings = settings
+
+    def renew(self) -> None:
+        """Writes the notes. On a server that is unavailable, the next claim does so."""
+        self._on_each_server(self._renew)
+
+    def end(self) -> None:
+        """Removes the notes. Call it after the last claim. It ignores unavailable servers."""
+        if self._settings:
+            self._on_each_server(self._remove)
+
+    def require(self, partition: Partition) -> None:
+        """Returns once the partition has a durable note. Raises ``LedgerUnavailable``."""
+        if self._settings and time.monotonic() > self._valid_until.get(partition, 0.0):
+            in_thread(self._renew, [partition])
+
+    def expire(self, partition: Partition) -> None:
+        """Has the note renewed before the next claim, which may reach another server."""
+        self._valid_until.pop(partition, None)
+
+    def _on_each_server(self, work: Callable[[Sequence[Partition]], None]) -> None:
+        def attempt(own: Sequence[Partition]) -> None:
+            with suppress(LedgerUnavailable):
+                work(own)
+
+        with suppress(LedgerUnavailable):
+            first, *others = self._partitions.by_shard().values()
+            if not others:
+                attempt(first)
+                return
+            # A shard that does not respond must not make this worker late for the others.
+            with ThreadPoolExecutor(1 + len(others), "notes") as threads:
+                for each in [threads.submit(attempt, own) for own in (first, *others)]:
+                    each.result()
+
+    def _renew(self, own: Sequence[Partition]) -> None:
+        """Renews the notes in the partitions of one server."""
+        assert self._settings
+        partitions, began = self._partitions, time.monotonic()
+        try:
+            policy = partitions.on_server(own[0], lambda server: fsync_policy(server.client))
+            # Without the setting, a replica that has dropped out would no longer be waited for.
+            is_confirmed = bool(self._settings.replicas)
+            self._durable.difference_update(self._write(own, policy, is_confirmed))
+            # A server that never calls fsync could not confirm the notes, and must still be used.
+            can_confirm = policy != "no" or self._settings.durability != "disk"
+            if can_confirm and not self._durable.issuperset(own):
+                partitions.wait_until_durable(own[0], self._settings)
+                # A server that was replaced meanwhile has confirmed without having the notes.
+                if self._write(own, policy, is_confirmed):
+                    raise LedgerUnavailable("it was restarted or replaced", server="Redis")
+                self._durable.update(own)
+        except LedgerUnavailable:
+            for each in own:
+                self.expire(each)
+            raise
+        self._valid_until |= dict.fromkeys(own, began + _VALID_FOR)
+
+    def _remove(self, own: Sequence[Partition]) -> None:
+        self._write(own, "", is_confirmed=False)
+
+    def _write(self, own: Sequence[Partition], policy: str, is_confirmed: bool) -> list[Partition]:
+        """Writes the notes, or removes them without a ``policy``. Returns where there was none."""
+        commands: dict[Partition, Command[int]] = {}
+        for each in own:
+            seen = [part for pair in each.sightings() for part in pair]
+            arguments = self._id, policy, int(is_confirmed), *seen
+            commands[each] = each.own(
+                scripts.NOTE_WORKER.command([each.workers, each.marker], arguments)
+            )
+        self._partitions.execute(*commands.values())
+        return [each for each, command in commands.items() if not command.reply]

@@ -1,0 +1,81 @@
+"""Whether a provider may be used now, given its settings and its state in Redis. Pure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from notify.config import AnyProvider, LimitSettings
+from notify.stores.limits.values import ProviderState
+
+
+class Availability(StrEnum):
+    """Whether a provider may be given a notification now."""
+
+    USABLE = "usable"
+    ON_TRIAL = "on trial"
+    """The breaker is half open: only the worker with the permit sends, one message at a time."""
+    DRAINING = "draining"
+    """The provider gets only the notifications that it may have received already."""
+    BREAKER_OPEN = "breaker open"
+    DISABLED = "disabled"
+    EXHAUSTED = "daily cap reached"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProviderStatus:
+    """A provider's weight and availability, which routing uses to choose a provider.
+
+    Without weights, the order of the configuration decides.
+    """
+
+    name: str
+    weight: float | None = None
+    availability: Availability = Availability.USABLE
+    bypass: bool = False
+    """Whether a first attempt may pass its breaker, if no other provider can take it."""
+    quota_reached: bool = False
+    has_accounts: bool = False
+
+    @property
+    def takes_some(self) -> bool:
+        """Whether the provider would be given any new notification."""
+        return self.bypass or self.availability in (Availability.USABLE, Availability.ON_TRIAL)
+
+
+def status_of(provider: AnyProvider, state: ProviderState, *, urgent: bool) -> ProviderStatus:
+    """Returns a provider's status for urgent notifications, or for the others."""
+    exhausted = _is_exhausted(provider.limits, state, urgent)
+    return ProviderStatus(
+        name=provider.name,
+        weight=provider.weight,
+        availability=_availability(state, exhausted),
+        bypass=urgent and state.refusing and state.mode == "enabled" and not exhausted,
+        quota_reached=bool(provider.limits.quota) and state.quota_reached,
+        has_accounts=provider.has_accounts,
+    )
+
+
+def _is_exhausted(limits: LimitSettings, state: ProviderState, urgent: bool) -> bool:
+    if limits.daily is None:
+        return False
+    only_for_urgent = state.daily_normal >= limits.for_normal(limits.daily)
+    return state.daily_used >= limits.daily or (only_for_urgent and not urgent)
+
+
+def _availability(state: ProviderState, exhausted: bool) -> Availability:
+    if state.mode == "disabled":
+        return Availability.DISABLED
+    if state.breaker == "open":
+        return Availability.BREAKER_OPEN
+    if exhausted:
+        return Availability.EXHAUSTED
+    if state.mode == "draining":
+        return Availability.DRAINING
+    if state.breaker == "half_open":
+        return Availability.ON_TRIAL
+    return Availability.USABLE
+
+
+def describe(providers: Sequence[ProviderStatus]) -> str:
+    """Returns the availability of each provider, in one line for people."""
+    return ", ".join(f"{each.name}: {each.availability}" for each in providers)

@@ -1,0 +1,585 @@
+"""``Limits``: what may be sent now, and through which provider, agreed among all workers.
+
+A send within the limits of an account:
+
+    answer = limits.reserve(account, settings, cost=1, priority="normal", lease=60)
+    time.sleep(answer.wait)  # until the slot begins, or until it makes sense to ask again
+    if isinstance(answer, Granted):
+        send()
+        limits.release(account, answer, settings, unused=False)
+"""
+
+import hashlib
+import random
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import date, datetime, timedelta
+from functools import lru_cache
+from typing import Any, Literal, get_args
+from zoneinfo import ZoneInfo
+
+from notify.config.limits import BreakerSettings, LimitSettings, Quota, ThrottleSettings
+from notify.config.zone_rules import load_zone
+from notify.core.directory.changes import PROVIDER_MODES
+from notify.core.time.clock import site_now
+from notify.errors import InvalidInput
+from notify.stores.directory.changes import log_key
+from notify.stores.limits import scripts
+from notify.stores.limits.streak_lines import Results, Success, read_successes
+from notify.stores.limits.values import (
+    CapWindow,
+    Denied,
+    Granted,
+    Mode,
+    ProviderAccount,
+    ProviderState,
+    ReceiverPermit,
+    Sample,
+    read_state,
+)
+from notify.stores.redis.commands import OnKey
+from notify.stores.redis.connection import Command, Script, SharedRedis
+
+_LONGEST_PAUSE = 300.0
+_SHORTEST_PAUSE = 0.05
+# The first pause of a receiver that gives no answer; it doubles after each trial that fails.
+_FIRST_SILENCE = 5.0
+# So many silent sends in a row pause a URL, and so many silent URLs their server.
+_SILENT_URL = 3
+_SILENT_SERVER = 10
+# How long a notification waits for the outcome of another one's trial.
+_TRIAL_WAIT = 1.0
+# Microseconds. A clock that is further behind its last reading was put back.
+_SAME_INSTANT = 100_000
+
+Report = tuple[Mapping[str, Sample], Mapping[str, BreakerSettings]]
+"""A channel's samples and the settings of its breakers, each by provider."""
+
+
+class Limits:
+    """The rate limits, throttles, pauses and breakers of all processes that share a Redis server.
+
+    Thread-safe. Every method is one atomic step and raises ``LedgerUnavailable``. Times are
+    seconds. Where a method takes ``unless``, that is the recipient's key in the suppression list:
+    if the key exists, nothing is taken or counted.
+    """
+
+    def __init__(
+        self,
+        redis: SharedRedis,
+        *,
+        prefix: str = "notify",
+        clock: Callable[[], float] | None = None,
+        chance: Callable[[], float] = random.random,
+    ) -> None:
+        """``clock`` (epoch seconds) replaces the Redis server's clock, so that tests can let days
+        pass. ``chance`` is uniform in [0, 1).
+        """
+        self._prefix = prefix
+        self._redis = redis
+        self._clock = clock or time.time
+        self._server_clock = clock
+        self._chance = chance
+        self._last_instant = 0
+
+    def reserve(
+        self,
+        account: ProviderAccount,
+        limits: LimitSettings,
+        *,
+        cost: float,
+        priority: str,
+        lease: float,
+        unless: str | None = None,
+    ) -> Granted | Denied:
+        """Reserves one send in all of the account's limits, or in none.
+
+        Slots are given out a little ahead, so that threads that wake up late do not lower the rate:
+        0.25 s ahead for normal notifications and 5 s for urgent ones. An urgent one therefore waits
+        only for the slots that normal ones took within that quarter second, the last of which may
+        be long if its cost is high. Bulk gets nothing while another priority waits to ask again.
+
+        ``cost`` is in the unit of the rate and the daily cap. The token that counts the send as in
+        flight expires ``lease`` seconds after the slot.
+        """
+        token = f"{random.getrandbits(96):024x}"
+        # The script takes an empty argument for a limit that is not set.
+        rate = "" if limits.rate is None else limits.rate
+        values: list[Any] = [self._now(), priority, _micros(lease), rate, limits.burst]
+        for cap in (limits.concurrency, limits.daily):
+            values += ("", "") if cap is None else (cap, limits.for_normal(cap))
+        quota_keys, quotas = self._quotas(account, limits, urgent=priority == "urgent")
+        values.append(quotas)
+        if limits.daily is not None:
+            zone = load_zone(limits.daily_zone)
+            values += _day_starts(zone, datetime.fromtimestamp(self._clock(), zone).date())
+        command: Command[list[Any]] = scripts.RESERVE.command(
+            () if unless is None else (unless,),
+            (token, cost),
+            shared_keys=(*self._keys(account, "pace", "normal", "urgent"), *quota_keys),
+            shared_args=tuple(values),
+        )
+        self._redis.execute(command)
+        reply = command.reply
+        result, wait = reply[0], reply[1] / 1e6
+        if result == "concurrency":
+            return Denied(reason=result, wait=0.05 + 0.2 * self._chance())
+        if result != "granted":
+            return Denied(reason=result, wait=max(wait, 0.001))
+        day, before, after, lease_end = reply[2:]
+        return Granted(
+            wait=wait,
+            token=token,
+            urgent=priority == "urgent",
+            cost=cost,
+            day=day,
+            before=before,
+            after=after,
+            lease_end=lease_end,
+        )
+
+    def release(
+        self, account: ProviderAccount, granted: Granted, limits: LimitSettings, *, unused: bool
+    ) -> None:
+        """Ends a reservation. Call it once.
+
+        An ``unused`` reservation also gives back its part of the quotas and the daily cap, and its
+        slot if no later one has been given out.
+        """
+        self._redis.execute(*self.release_commands(account, granted, limits, unused=unused))
+
+    def refund(self, account: ProviderAccount, granted: Granted, limits: LimitSettings) -> None:
+        """Ends a reservation whose attempt the provider has not counted. Call it once.
+
+        This gives back its part of the quotas and the daily cap, but not its slot of the rate.
+        """
+        self.release(account, replace(granted, after=""), limits, unused=True)
+
+    def release_commands(
+        self,
+        account: ProviderAccount,
+        granted: Granted,
+        limits: LimitSettings,
+        *,
+        unused: bool,
+        optional: bool = False,
+    ) -> list[Command[Any]]:
+        """Like ``release``, as commands that share the round trip of another step."""
+        commands = self._release_pace(account, granted, limits, unused, optional)
+        if granted.lease_end and limits.quota:
+            keys, quotas = self._quotas(account, limits)
+            values = (self._now(), quotas, granted.lease_end, granted.cost, int(unused))
+            commands.append(scripts.SETTLE_QUOTAS.command(keys, values, optional=optional))
+        return commands
+
+    def _release_pace(
+        self,
+        account: ProviderAccount,
+        granted: Granted,
+        limits: LimitSettings,
+        unused: bool,
+        optional: bool,
+    ) -> list[Command[Any]]:
+        taken = granted.day or granted.after
+        if limits.concurrency is None and not (unused and taken):
+            return []
+        priority = "urgent" if granted.urgent else "normal"
+        if not unused:
+            tokens = OnKey("ZREM", *self._keys(account, priority))
+            return [Command(granted.token, group=tokens, optional=optional)]
+        count = "du" if granted.urgent else "dn"
+        taken_then = granted.day, granted.before, granted.after
+        values = (self._now(), granted.token, granted.cost, count, *taken_then)
+        keys = self._keys(account, "pace", priority)
+        return [scripts.RELEASE.command(keys, values, optional=optional)]
+
+    def quotas_used(self, account: ProviderAccount, limits: LimitSettings) -> dict[Quota, int]:
+        """Returns how much of each quota is used, including the sends in flight."""
+        if not limits.quota:
+            return {}
+        used = self._run(scripts.QUOTAS_USED, *self._quotas(account, limits))
+        return dict(zip(limits.quota, used, strict=True))
+
+    def quota_waits(
+        self, account: ProviderAccount, limits: LimitSettings, *, urgent: bool
+    ) -> dict[Quota, float]:
+        """Returns the quotas that have no room for this priority, each with the shortest wait."""
+        reached = limits.reached_quotas(self.quotas_used(account, limits), urgent=urgent)
+        if not reached:
+            return {}
+        waits = self._run(scripts.QUOTAS_FREED_IN, *self._quotas(account, limits))
+        return {each: waits[limits.quota.index(each)] / 1e6 for each in reached}
+
+    def slow_down(
+        self, account: ProviderAccount, limits: LimitSettings, *, retry_after: float | None
+    ) -> None:
+        """Lowers the rate, because the provider says it gets too much (HTTP 429, SMTP 421).
+
+        Nothing is granted for ``retry_after`` seconds, 300 at most. Then the rate starts at half of
+        what it was and is back after 2 s; after 8 s the slow-down is over. Another refusal in that
+        time halves the rate again and doubles the time of recovery, up to a minute. So the rate
+        stays near what the provider accepts, with a refusal now and then (as in TCP, RFC 9438).
+
+        Without ``retry_after`` the pause is 1 s. It doubles, up to 10 s, whenever the provider
+        has accepted nothing since its last refusal; such a refusal does not lower the rate. If no
+        rate is configured, the measured one is used, at least 20 sends a second.
+        """
+        pause: int | str = ""
+        if retry_after and retry_after > 0:
+            pause = _micros(max(_SHORTEST_PAUSE, min(retry_after, _LONGEST_PAUSE)))
+        rate = "" if limits.rate is None else limits.rate
+        keys = self._keys(account, "pace", "breaker")
+        self._run(scripts.SLOW_DOWN, keys, pause, rate)
+
+    def throttle(
+        self,
+        channel: str,
+        recipient: str,
+        content_hash: str,
+        id: str,
+        settings: ThrottleSettings,
+        *,
+        urgent: bool = False,
+        unless: str | None = None,
+        provisional: bool = False,
+    ) -> float | None:
+        """Counts a notification for its recipient and returns 0, or the seconds to wait.
+
+        If any window is full, nothing is counted. An ``id`` is counted only once, so retries and
+        duplicates take no more room. ``urgent`` notifications are counted apart from the others, so
+        that they never wait behind them.
+
+        A ``provisional`` count lasts until ``settle_throttle_command``. The result is None if a
+        window is full only because of such counts.
+        """
+        if not (keys := self._throttle_keys(channel, recipient, content_hash, settings, urgent)):
+            return 0.0
+        values: list[Any] = [id, int(provisional)]
+        for windows in filter(None, (settings.per_recipient, settings.same_content)):
+            values.append(len(windows))
+            values += [n for w in windows for n in (w.messages, _micros(w.per))]
+        if unless is not None:
+            keys.append(unless)
+        wait = float(self._run(scripts.THROTTLE, keys, *values))
+        return None if wait < 0 else wait / 1e6
+
+    def settle_throttle_command(
+        self,
+        channel: str,
+        recipient: str,
+        content_hash: str,
+        id: str,
+        settings: ThrottleSettings,
+        *,
+        urgent: bool,
+        attempted: bool,
+    ) -> Command[Any]:
+        """Returns the command that makes a provisional count final, or takes the count back."""
+        keys = self._throttle_keys(channel, recipient, content_hash, settings, urgent)
+        return scripts.SETTLE_THROTTLE.command(keys, (id, int(attempted)), optional=True)
+
+    def unthrottle(
+        self,
+        channel: str,
+        recipient: str,
+        content_hash: str,
+        id: str,
+        settings: ThrottleSettings,
+        *,
+        urgent: bool,
+    ) -> None:
+        """Takes a notification out of its recipient's count, even if that count is final."""
+        keys = self._throttle_keys(channel, recipient, content_hash, settings, urgent)
+        self._redis.execute(*(Command("ZREM", each, id) for each in keys))
+
+    def _throttle_keys(
+        self,
+        channel: str,
+        recipient: str,
+        content_hash: str,
+        settings: ThrottleSettings,
+        urgent: bool,
+    ) -> list[str]:
+        keys, suffix = [], ":urgent" if urgent else ""
+        windows = {(): settings.per_recipient, (content_hash,): settings.same_content}
+        for content, wanted in windows.items():
+            if wanted:
+                key = f"{self._prefix}:t:{_hash(channel, recipient, *content)}{suffix}"
+                keys += [key, f"{key}:provisional"]
+        return keys
+
+    def count_in(
+        self, windows: Sequence[CapWindow], id: str, *, unless: str
+    ) -> tuple[CapWindow | None, list[CapWindow]]:
+        """Counts a notification in all windows, or returns the first that is full.
+
+        An ``id`` is counted only once. The second result has the windows that did not have it yet.
+        """
+        keys = [*map(self._window_key, windows), unless]
+        values = [value for each in windows for value in (each.messages, _micros(each.per))]
+        full, *counted = self._run(scripts.COUNT_IN_WINDOWS, keys, id, *values)
+        return windows[full - 1] if full else None, [windows[number - 1] for number in counted]
+
+    def uncount(self, windows: Sequence[CapWindow], id: str) -> None:
+        """Takes a notification out of the windows in which ``count_in`` has counted it."""
+        self._redis.execute(*(Command("ZREM", self._window_key(each), id) for each in windows))
+
+    def enter_receiver(
+        self, url: str, *, lease: float, unless: str | None = None, has_responded: bool = False
+    ) -> ReceiverPermit:
+        """Asks whether a notification may be sent to a recipient's own URL now.
+
+        After a pause, one send at a time is let through as a trial. The trial ends with
+        ``report_receiver_command`` or ``leave_receiver``, or after ``lease`` seconds. A URL that
+        ``has_responded`` to its last send does not wait for a pause of its server.
+        """
+        keys = self._receiver_keys(url) + ([] if unless is None else [unless])
+        values = (_micros(lease), _micros(_TRIAL_WAIT), _micros(_LONGEST_PAUSE), int(has_responded))
+        result, wait, *flags = self._run(scripts.ENTER_RECEIVER, keys, *values)
+        silent, known, trial = map(bool, flags)
+        return ReceiverPermit(
+            suppressed=result == "suppressed",
+            wait=wait / 1e6,
+            silent=silent,
+            known=known,
+            trial=trial,
+        )
+
+    def report_receiver_command(
+        self,
+        url: str,
+        result: Literal["answered", "busy", "silent"],
+        retry_after: float | None = None,
+        on_pause: Callable[[float], object] = lambda seconds: None,
+        *,
+        server_responds: bool = False,
+    ) -> Command[None]:
+        """Returns the command that reports the result of a send to a recipient's own URL.
+
+        A URL that is ``busy`` (HTTP 429, or 503 with a time) pauses for ``retry_after`` seconds: 1
+        by default, 300 at most. After 3 sends in a row without an answer it is paused for 5 s, and
+        after each failed trial for twice as long, 300 s at most. Its whole server is paused in the
+        same way when 10 of its URLs were silent and none answered in between. Silence does not
+        count against the server if the ``server_responds`` to other sends. If a pause begins,
+        ``on_pause`` is called with its length.
+        """
+        busy = min(retry_after, _LONGEST_PAUSE) if retry_after and retry_after > 0 else 1.0
+        pauses = _micros(busy), _micros(_FIRST_SILENCE), _micros(_LONGEST_PAUSE)
+
+        def parse(reply: Sequence[int]) -> None:
+            if any(reply):
+                on_pause(max(reply) / 1e6)
+
+        arguments = (
+            self._now(),
+            result,
+            *pauses,
+            _SILENT_URL,
+            _SILENT_SERVER,
+            int(server_responds),
+        )
+        return scripts.REPORT_RECEIVER.command(
+            self._receiver_keys(url), arguments, parse, optional=True
+        )
+
+    def leave_receiver(self, url: str) -> None:
+        """Gives back a trial that was not used, so that another notification can have it."""
+        self._run(scripts.LEAVE_RECEIVER, self._receiver_keys(url))
+
+    def receiver_pauses(self, urls: Sequence[str]) -> list[float]:
+        """For each URL how many seconds nothing is sent to it; 0 where it is not paused."""
+        keys = [key for url in urls for key in self._receiver_keys(url)]
+        waits = self._run(scripts.RECEIVER_PAUSES, keys) if keys else []
+        return [max(pair) / 1e6 for pair in zip(waits[::2], waits[1::2], strict=True)]
+
+    def report(
+        self,
+        channel: str,
+        samples: Mapping[str, Sample],
+        settings: Mapping[str, BreakerSettings],
+    ) -> dict[str, ProviderState]:
+        """Adds a process's samples, and returns the states of all providers in ``settings``.
+
+        A closed breaker opens as its settings say. When its time is over it is half open, and only
+        the outcome of a trial closes it, or opens it again for twice as long. The doubling is
+        forgotten once the breaker has been closed for a whole window.
+
+        A refused trial opens it again for the same time. While it is open only for refusals and
+        errors, the success of an urgent send closes it too.
+        """
+        return self.report_channels({channel: (samples, settings)})[channel]
+
+    def report_channels(self, reports: Mapping[str, Report]) -> dict[str, dict[str, ProviderState]]:
+        """Like ``report``, for several channels in one command."""
+        values: list[Any] = []
+        for sample, breaker in (
+            (samples.get(name) or Sample(), breaker)
+            for samples, settings in reports.values()
+            for name, breaker in settings.items()
+        ):
+            values += [sample.ok, sample.failed, sample.late_ok, sample.late_failed]
+            values += [_micros(sample.seconds), sample.trial or "", int(breaker.enabled)]
+            values += [_micros(breaker.window), breaker.minimum, breaker.error_rate]
+            values += [_micros(breaker.open_for), _micros(breaker.longest)]
+            values += [sample.refused, sample.bypass or "", *sample.results.encode()]
+        names = {channel: settings for channel, (_, settings) in reports.items()}
+        return self._states_of(scripts.REPORT, names, values)
+
+    def states(self, channel: str, names: Iterable[str]) -> dict[str, ProviderState]:
+        """The states of these providers, changing nothing."""
+        return self._states_of(scripts.STATES, {channel: list(names)}, [])[channel]
+
+    def add_results(self, account: ProviderAccount, results: Results) -> None:
+        """Adds results to the account's streaks, for a process that makes no reports."""
+        self._run(scripts.ADD_RESULTS, self._keys(account, "streaks"), *results.encode())
+
+    def successes(self, account: ProviderAccount) -> dict[str, Success]:
+        """Returns the account's latest successes by their keys, which ``keys_of`` makes."""
+        command = Command[str | None](
+            "HGET", *self._keys(account, "streaks"), "successes", read_only=True
+        )
+        self._redis.execute(command)
+        return read_successes(command.reply or "")
+
+    def forgive(self, account: ProviderAccount, *, receipts: bool) -> None:
+        """Closes the breaker, and ends the streaks of attempts; with ``receipts``, all streaks."""
+        self._run(scripts.FORGIVE, self._keys(account, "breaker", "streaks"), int(receipts))
+
+    def take_probe(self, account: ProviderAccount, scope: str, every: float) -> bool:
+        """Returns True for one caller in ``every`` seconds, for each account and scope."""
+        keys = self._keys(account, f"probe:{_hash(scope)}")
+        return bool(self._run(scripts.TAKE_PROBE, keys, _micros(every)))
+
+    def instant(self) -> int:
+        """Returns the site's time in microseconds, for results. Successive calls differ."""
+        now = _micros(self._server_clock() if self._server_clock else site_now().timestamp())
+        is_repeated = 0 <= self._last_instant - now < _SAME_INSTANT
+        self._last_instant = self._last_instant + 1 if is_repeated else now
+        return self._last_instant
+
+    def take_trial_permit(self, account: ProviderAccount, owner: str, seconds: float) -> bool:
+        """Returns whether ``owner`` may send one notification through a half-open breaker.
+
+        No other owner may until the outcome of the trial is reported, or ``seconds`` have passed.
+        """
+        keys = self._keys(account, "breaker")
+        return bool(self._run(scripts.TAKE_TRIAL_PERMIT, keys, owner, _micros(seconds)))
+
+    def return_trial_permit(self, account: ProviderAccount, owner: str) -> None:
+        """Gives back a permit that ``owner`` has not used, so that another worker can have it."""
+        self._run(scripts.RETURN_TRIAL_PERMIT, self._keys(account, "breaker"), owner)
+
+    def set_mode(
+        self,
+        account: ProviderAccount,
+        mode: Mode,
+        *,
+        by: str,
+        until_seconds: float | None = None,
+    ) -> None:
+        """Stores the operator's choice, for ``until_seconds`` or until it is changed.
+
+        ``by`` is a comment for people: who did it, and why. Enabling also closes the breaker and
+        ends the streaks. Raises ``InvalidInput``.
+        """
+        if mode not in get_args(Mode):
+            raise InvalidInput(f"mode: must be one of {', '.join(get_args(Mode))}")
+        if not by.isprintable() or len(by) > 64:
+            raise InvalidInput("by: must be printable, and at most 64 characters")
+        if until_seconds is not None and until_seconds <= 0:
+            raise InvalidInput("until: must be in the future")
+        until = "" if until_seconds is None else _micros(until_seconds)
+        subject = f"{self._prefix}:{PROVIDER_MODES}{account.channel}:{account.provider}"
+        keys = *self._keys(account, "mode"), subject, log_key(self._prefix)
+        self._run(scripts.SET_MODE, keys, mode, by, until)
+        if mode == "enabled":
+            self.forgive(account, receipts=True)
+
+    def close(self) -> None:
+        self._redis.close()
+
+    def _run(self, script: Script, keys: Sequence[str], *arguments: Any) -> Any:
+        """Runs a script and returns its reply."""
+        return self._redis.run(script, keys, (self._now(), *arguments))
+
+    def _now(self) -> int | str:
+        """The first argument of each script, in microseconds; empty for the server's clock."""
+        return "" if self._server_clock is None else _micros(self._server_clock())
+
+    def _keys(self, account: ProviderAccount, *names: str) -> tuple[str, ...]:
+        return _account_keys(self._prefix, account.channel, account.provider, names)
+
+    def _quotas(
+        self, account: ProviderAccount, limits: LimitSettings, *, urgent: bool = True
+    ) -> tuple[list[str], str]:
+        """Returns the keys of the quotas, and the argument that describes them to a script.
+
+        The keys leave out the amount, so that changing it keeps the count.
+        """
+        keys, described = list[str](), []
+        for quota in limits.quota:
+            name = f"quota:{limits.unit}:{quota.seconds}"
+            keys += self._keys(account, name, f"{name}:buckets")
+            described.append(f"{quota.seconds}:{limits.allowed_by(quota, urgent=urgent)}")
+        return keys, " ".join(described)
+
+    def _window_key(self, window: CapWindow) -> str:
+        """Leaves out the cap itself, so that raising it keeps the count."""
+        channel = {window.channel} - {"sms"}  # 0.7 and earlier stored SMS counts without it.
+        name = _hash(window.group, str(window.per), *sorted(window.priorities), *channel)
+        return f"{self._prefix}:cap:{name}"
+
+    def _receiver_keys(self, url: str) -> list[str]:
+        """Returns the keys of the URL's server and of the URL itself."""
+        return [f"{self._prefix}:r:{_hash(name)}" for name in (server_of(url), url)]
+
+    def _states_of(
+        self, script: Script, providers: Mapping[str, Iterable[str]], values: Sequence[Any]
+    ) -> dict[str, dict[str, ProviderState]]:
+        keys: list[str] = []
+        for channel, names in providers.items():
+            for name in names:
+                account = ProviderAccount(channel=channel, provider=name)
+                keys += self._keys(
+                    account, "breaker", "pace", "normal", "urgent", "mode", "streaks"
+                )
+        states = map(read_state, self._run(script, keys, *values))
+        return {
+            channel: {name: next(states) for name in names} for channel, names in providers.items()
+        }
+
+
+def server_of(url: str) -> str:
+    """Returns the scheme, host and port of a URL in its canonical form, without any login."""
+    scheme, _, rest = url.partition("://")
+    return f"{scheme}://{rest.partition('/')[0].rpartition('@')[2]}"
+
+
+def _hash(*parts: str) -> str:
+    """Keeps recipients out of keys, which are shown, logged and dumped."""
+    return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
+
+
+@lru_cache(maxsize=64)
+def _day_starts(zone: ZoneInfo, today: date) -> tuple[int, ...]:
+    """Returns when today and the next two days begin, in microseconds.
+
+    ``today`` may be wrong by a day: the script picks the next start by the Redis server's clock.
+    Where clocks skip midnight, the day begins at the change; where midnight comes twice, at the
+    first (PEP 495, fold=0).
+    """
+    midnight = datetime(today.year, today.month, today.day, tzinfo=zone)
+    return tuple(_micros((midnight + timedelta(days=n)).timestamp()) for n in range(3))
+
+
+@lru_cache(maxsize=1024)
+def _account_keys(
+    prefix: str, channel: str, provider: str, names: tuple[str, ...]
+) -> tuple[str, ...]:
+    return tuple(f"{prefix}:a:{channel}:{provider}:{name}" for name in names)
+
+
+def _micros(seconds: float) -> int:
+    """Converts to whole microseconds, rounding up."""
+    return -int(-seconds * 1e6 // 1)

@@ -1,0 +1,182 @@
+"""The condition of each provider of a channel, from its streaks, breaker and mode. Pure.
+
+``notify providers``, the doctor, the console, the metrics and a status's advice all use it.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from notify.config import AnyProvider
+from notify.config.providers import BuiltInProvider, CallbackProvider, EndpointProvider
+from notify.config.purposes import failover_groups, without_accounts
+from notify.core.time.times import utc
+from notify.formats.recipients.routes import calling_code
+from notify.stores.limits.availability import Availability, status_of
+from notify.stores.limits.evidence import FailureKind
+from notify.stores.limits.streaks import NO_STREAKS, Streak, Streaks
+from notify.stores.limits.values import ProviderState
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProviderCondition:
+    """Whether a provider needs attention. ``streaks`` are the reasons, the widest first."""
+
+    streaks: Sequence[Streak] = ()
+    is_failing: bool = False
+    """Whether it fails for some or all messages, or its breaker is open. That raises a ticket."""
+    fails_all: bool = False
+    """Whether it has accepted or delivered nothing since its failures began."""
+    strands_purpose: bool = False
+    """Whether no working provider is left for one of its purposes, countries or devices."""
+    strands_channel: bool = False
+    """Whether no working provider is left for its channel. Both kinds of stranding page."""
+
+    @property
+    def is_down(self) -> bool:
+        return self.strands_channel or self.strands_purpose
+
+
+def has_streaks(provider: AnyProvider) -> bool:
+    """Whether the provider is an account of ours, and not Notify or the recipient's own server."""
+    return not (provider.to_recipient or isinstance(provider, BuiltInProvider))
+
+
+def streaks_of(channel: str, provider: AnyProvider, state: ProviderState) -> Streaks:
+    """Returns the streaks that count.
+
+    Only a delivery ends a streak of receipts, so the provider must report deliveries, or one must
+    have been assumed. Many email accounts report only bounces, so there one must have been seen.
+    """
+    streaks, spec = state.streaks, provider.receipt_spec
+    if streaks is NO_STREAKS or not has_streaks(provider):
+        return NO_STREAKS
+    lists_deliveries = channel != "email" and spec is not None and "delivered" in spec.states
+    return streaks if lists_deliveries or streaks.has_seen_delivery else streaks.without_receipts()
+
+
+def conditions_of(
+    channel: str, providers: Sequence[AnyProvider], states: Mapping[str, ProviderState]
+) -> dict[str, ProviderCondition]:
+    """Returns the condition of each of a channel's providers, by name."""
+    judged = {each.name: _Judged(channel, each, states[each.name]) for each in providers}
+    found = {name: each.condition for name, each in judged.items()}
+    own = [e for e in providers if not isinstance(e, CallbackProvider | EndpointProvider)]
+    # Such a provider has no standby, and its streaks count failing accounts instead of messages.
+    with_accounts = [each.name for each in own if each.has_accounts]
+    for name in with_accounts:
+        found[name] = replace(found[name], strands_purpose=_is_stranded([judged[name]]))
+    own = without_accounts(own)
+    if channel != "push" and _is_stranded([judged[each.name] for each in own]):
+        return found | {e.name: replace(found[e.name], strands_channel=True) for e in own}
+    groups = [*_groups(channel, own)]
+    if with_accounts and own:
+        groups.append(([each.name for each in own], "", True))
+    for names, country, is_purpose in groups:
+        group = [judged[name] for name in names]
+        # A purpose's queue does not pause, so nothing else reports that an operator has stopped it.
+        if _is_stranded(group, country) or (is_purpose and all(each.is_off for each in group)):
+            found |= {name: replace(found[name], strands_purpose=True) for name in names}
+    return found
+
+
+class _Judged:
+    """A provider's own state, whatever the others do."""
+
+    def __init__(self, channel: str, provider: AnyProvider, state: ProviderState) -> None:
+        streaks = streaks_of(channel, provider, state)
+        self._streaks = [*streaks.failing.values()]
+        self._is_open = state.breaker == "open"
+        self._is_internal = isinstance(provider, BuiltInProvider)
+        status = status_of(provider, state, urgent=True)
+        self.is_off = state.mode != "enabled" or status.availability is Availability.EXHAUSTED
+        self._takes_none = self.is_off or status.quota_reached or state.breaker != "closed"
+        # A half-open breaker may only be waiting for a message. The streaks know whether one fails.
+        is_tripped = self._is_open or (state.breaker != "closed" and not has_streaks(provider))
+        reasons = _without_narrower(self._streaks)
+        reasons += [streaks.rejections] if streaks.rejections else []
+        self.condition = ProviderCondition(
+            streaks=reasons,
+            is_failing=is_tripped or bool(reasons),
+            fails_all=any(each.is_of_provider and each.is_proven for each in self._streaks),
+        )
+
+    def _covering(self, country: str) -> Iterator[Streak]:
+        """Yields the streaks of the whole provider, and those of its own sender for a country."""
+        for each in self._streaks:
+            _, sender, destination = each.scope
+            is_of_country = sender == "" and (destination or "").partition(" ")[0] == country
+            if each.is_of_provider or (country and is_of_country):
+                yield each
+
+    def is_unusable(self, country: str) -> bool:
+        return self._takes_none or any(self._covering(country))
+
+    def blames_destinations(self, country: str) -> bool:
+        """Whether it fails only for unusual destinations, senders or recipients."""
+        covering = [*self._covering(country)]
+        return bool(covering) and not self.is_off and not any(each.is_proven for each in covering)
+
+    def is_alarming(self, country: str, *, with_untested: bool) -> bool:
+        """Whether it fails now, and neither an operator nor an unusual destination is the cause."""
+        if self.is_off or self._is_internal:
+            return False
+        covering = [*self._covering(country)]
+        proven = [e for e in covering if e.is_proven and (with_untested or not e.is_untested)]
+        if covering and not proven:
+            return False
+        return self._is_open or any(each.is_current for each in proven)
+
+
+def _is_stranded(group: Sequence[_Judged], country: str = "") -> bool:
+    # A standby that has never sent cannot tell which destinations are unusual, but the others can.
+    is_usual = not any(each.blames_destinations(country) for each in group)
+    none_works = all(each.is_unusable(country) for each in group)
+    return none_works and any(each.is_alarming(country, with_untested=is_usual) for each in group)
+
+
+def _groups(
+    channel: str, providers: Sequence[AnyProvider]
+) -> Iterator[tuple[Sequence[str], str, bool]]:
+    """Yields the names of providers that stand in for each other, with their calling code if they
+    are a country's, and whether they are a purpose's."""
+    if channel == "push":
+        yield from (([each.name], "", False) for each in providers)
+        return
+    purposes = failover_groups(channel, providers)
+    yield from ((sorted(names), "", True) for names in purposes)
+    codes = {code for each in providers for code in each.countries or ()}
+    for names in (purposes or [{each.name for each in providers}]) if codes else ():
+        group = [each for each in providers if each.name in names]
+        for code in (*codes, ""):  # "" stands for all other countries
+            serving = [e.name for e in group if not e.countries or code.startswith(e.countries)]
+            yield serving, calling_code(code), False
+
+
+def _without_narrower(streaks: Sequence[Streak]) -> list[Streak]:
+    """Leaves out the streaks that a wider one says all about."""
+    kept: list[Streak] = []
+    for each in streaks:
+        of_receipts, sender, _ = each.scope
+        wider = [e for e in kept if e.scope[:2] in ((of_receipts, None), (of_receipts, sender))]
+        is_repeated = each.scope[1:] == ("", None) and bool(wider)
+        if not (is_repeated or any(e.scope.destination is None and e.is_proven for e in wider)):
+            kept.append(each)
+    return kept
+
+
+def describe_streak(streak: Streak) -> str:
+    """Describes a streak for people, in words that follow the provider's name."""
+    _, sender, destination = streak.scope
+    what = "were undelivered" if streak.scope.of_receipts else "have failed"
+    if streak.evidence is FailureKind.MISSING:
+        what = "got no final receipt"
+    if streak.evidence is FailureKind.RECIPIENT:
+        what = "were refused for their recipient or content"
+    words = (
+        f"at least {streak.length} notifications",
+        sender and f"from {sender}",
+        destination and f"to {destination}",
+        f"in a row {what} since {utc(streak.since)} UTC",
+        streak.code and f"(last: {streak.code})",
+    )
+    return " ".join(filter(None, words))

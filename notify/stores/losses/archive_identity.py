@@ -1,0 +1,84 @@
+"""What Redis does when it meets another archive, in which its position means nothing.
+
+The restore then begins at that archive's first change, or where Redis had left it. Neither store
+has the whole history, so the subjects that both have are merged. The hash of ``watch`` has:
+
+    position:IDENTITY   the position in an archive that Redis has left
+    changed             when the newest archived change that Redis has was made, in microseconds
+    merging             that time when the archive was met, until the restore is complete
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+from notify.core.directory.changes import FOLLOWING, PEOPLE, SUPPRESSIONS
+from notify.core.directory.suppression_causes import CAUSE_PREFIX
+from notify.core.storage.archive_meta import COUNTER, EARLIER_ARCHIVE, IDENTITY, LAST_CHANGE
+from notify.stores.directory.loss_watch import WATCH_FUNCTIONS
+from notify.stores.redis.connection import Script
+
+
+def has_history(archived: Mapping[str, int]) -> bool:
+    """Whether the archive with these rows of ``meta`` may have something that Redis lacks."""
+    return bool(archived.get(LAST_CHANGE) or archived.get(COUNTER))
+
+
+def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:
+    """Whether the archive has a history, and is not the one whose identity Redis has ``noted``.
+
+    Redis must then be restored from it, whatever Redis's position and counter are.
+    """
+    return has_history(archived) and noted not in (None, archived.get(IDENTITY, EARLIER_ARCHIVE))
+
+
+# ARGV: the identity, a new version, 1 if the archive has a history, and its last record's number
+ADOPT_ARCHIVE: Final = Script(
+    WATCH_FUNCTIONS
+    + """
+local state, identity, version, has_history, last_record = KEYS[1], unpack(ARGV)
+local noted, position, former, changed, records, merging = unpack(redis.call('HMGET', state,
+  'archive', 'position', 'position:' .. identity, 'changed', 'records', 'merging'))
+redis.call('HSET', state, 'archive', identity)
+if not noted or noted == identity then return end
+redis.call('HSET', state, 'position:' .. noted, position or 0, 'version', version, 'recopy', 1)
+if has_history ~= '1' then return end
+begin_hold(state)
+-- A checkpoint far ahead of the archive's makes it count as restored until it is recovered.
+redis.call('HSET', state, 'position', former or 0, 'seen', position or 0,
+  'merging', merging or changed or 0,
+  'records', string.format('%.0f', math.max(records or 0, last_record + 1e6)))
+"""
+)
+
+MERGE_FUNCTIONS: Final = f"""
+-- Returns a subject's fields, from those of the two stores. The newer store decides, but a choice
+-- that only the older has stays, and so do the causes of a suppression.
+local function causes_of(fields)
+  local causes = {{}}
+  for name, value in pairs(fields) do
+    if string.find(name, '{CAUSE_PREFIX}', 1, true) == 1 then causes[name] = value end
+  end
+  return causes
+end
+local function merge_suppressions(newer, older)
+  -- 0.7 and earlier stored an entry's cause only in its description, so that must stay.
+  local has_only_description = next(causes_of(newer)) and not next(causes_of(older))
+  if (not older.scope and newer.scope) or (has_only_description and older.scope == newer.scope) then
+    newer, older = older, newer
+  end
+  for name, value in pairs(causes_of(older)) do newer[name] = newer[name] or value end
+  if (tonumber(older.locked) or 0) > (tonumber(newer.locked) or 0) then
+    newer.locked = older.locked
+  end
+  return newer
+end
+local function merge(family, newer, older)
+  if not next(newer) then return newer end
+  if family == '{SUPPRESSIONS}' and older.since then return merge_suppressions(newer, older) end
+  local is_erased = newer.erased and newer.erased ~= older.erased
+  if (family == '{PEOPLE}' or family == '{FOLLOWING}') and not is_erased then
+    for name, value in pairs(older) do newer[name] = newer[name] or value end
+  end
+  return newer
+end
+"""

@@ -1,0 +1,530 @@
+"""The archiver's side of the directory: takes changes from the log, and restores subjects.
+
+A step begins with ``read`` and ends with ``settle``, which does nothing if Redis has changed in
+between: through another archiver's step, or through a loss. ``watch`` describes the hash.
+
+A missing key is no evidence of a removal, because Redis may have lost it. So the sorted sets
+``consent:emptied`` and ``consent:forgotten`` list the subjects that a recent change has emptied or
+erased, by its time in microseconds. Only these are removed from an archive that was restored.
+"""
+
+import json
+import re
+import secrets
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import filterfalse
+from typing import Any, Final
+
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
+from notify.core.directory.changes import (
+    DEVICES,
+    ENDPOINTS,
+    ERASURE_MARKS,
+    FACTS,
+    FOLLOWING,
+    PEOPLE,
+    PROVIDER_MODES,
+    SUPPRESSIONS,
+    TENANTS,
+    WORDING,
+    Change,
+    ChangeMode,
+    SubjectState,
+)
+from notify.core.lifecycle.logged_send_at import SEND_ATS
+from notify.core.storage.archive_meta import IDENTITY, LAST_RECORD
+from notify.core.time.times import micros
+from notify.stores.directory.addresses import AddressIndex
+from notify.stores.directory.cancellations import (
+    ADOPT,
+    CANCELLATION_FUNCTIONS,
+    cancellation_subject,
+    cancelled_key,
+    is_hashed,
+    script_arguments,
+)
+from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
+from notify.stores.directory.erasures import MARK_FUNCTIONS
+from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.directory.loss_watch import WATCH_FUNCTIONS
+from notify.stores.directory.provider_modes import MODE_FUNCTIONS
+from notify.stores.directory.tenant_search import TenantSearch
+from notify.stores.directory.tenants import TENANT_INDEX_FUNCTIONS
+from notify.stores.directory.topics import TOPIC_INDEX_FUNCTIONS
+from notify.stores.losses.archive_identity import ADOPT_ARCHIVE, MERGE_FUNCTIONS, has_history
+from notify.stores.redis.connection import Command, Script, SharedRedis, translated
+
+PAGE: Final = 1000
+"""So many entries or subjects block the server for a few milliseconds."""
+INDEXED: Final = (TENANTS, FOLLOWING, *FACTS)
+"""How the subjects begin whose lists are derived from them, and are rebuilt with them."""
+_ADOPTED: Final = {
+    ERASURE_MARKS: re.compile("erased:(.+)"),
+    PROVIDER_MODES: re.compile("a:(.+):mode"),
+}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LogPage:
+    """The oldest changes in the log, and the fields of the hash at the same moment."""
+
+    changes: tuple[Change, ...]
+    version: str
+    position: int
+    lost: bool
+    has_archiver: bool
+    recopy: bool
+    is_held: bool = False
+    archive: int | None = None
+    records_checkpoint: int = 0
+
+
+def _read_page(reply: Sequence[Any]) -> LogPage:
+    state, entries = reply
+    version, position, lost, archiver, recopy, held, archive, records = state
+    return LogPage(
+        changes=tuple(
+            read_change(id, dict(zip(flat[::2], flat[1::2], strict=True))) for id, flat in entries
+        ),
+        version=version or "",
+        position=int(position or 0),
+        lost=bool(lost),
+        has_archiver=bool(archiver),
+        recopy=bool(recopy),
+        is_held=bool(held),
+        archive=int(archive) if archive else None,
+        records_checkpoint=int(records or 0),
+    )
+
+
+class ChangeSync:
+    """Reads the change log for the archiver, and restores its subjects in Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``.
+    """
+
+    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+        self._redis = redis
+        self._prefix = prefix
+        self._keys = log_key(prefix), state_key(prefix)
+        self._addresses = AddressIndex(redis, prefix=prefix)
+        self._tenants = TenantSearch(redis, prefix=prefix)
+
+    def read(self, limit: int = PAGE) -> LogPage:
+        self._redis.execute(command := self.read_command(limit))
+        return command.reply
+
+    def read_command(self, limit: int) -> Command[LogPage]:
+        return _READ.command(self._keys, [limit], _read_page, read_only=True)
+
+    def adopt_archive(self, archived: Mapping[str, int]) -> None:
+        """Notes the identity of the archive with these rows of ``meta``."""
+        history = int(has_history(archived)), archived[LAST_RECORD]
+        arguments = archived[IDENTITY], secrets.token_hex(8), *history
+        self._redis.run(ADOPT_ARCHIVE, self._keys[1:], arguments)
+
+    def compare_counter(self, archived: int) -> None:
+        """Begins a hold if Redis is marked, or its counter is below the archive's."""
+        self._redis.run(_COMPARE_COUNTER, self._keys, [f"0:{archived}"])
+
+    def mark_lost(self, *, everything: bool = False) -> None:
+        """Makes notifications wait. With ``everything``, the restore begins at the first change."""
+        self._redis.run(_MARK_LOST, self._keys, [secrets.token_hex(8) if everything else ""])
+
+    def settle(
+        self,
+        page: LogPage,
+        restored: Sequence[SubjectState],
+        *,
+        position: int,
+        complete: bool,
+        archiver: bool,
+    ) -> bool:
+        """Removes the page from the log, writes the restored subjects, and moves the position.
+
+        ``complete`` ends the wait, but no hold. Returns False if the step has to be made again.
+        """
+        arguments = (
+            *(page.version, secrets.token_hex(8), position, int(complete), int(archiver)),
+            json.dumps([each.entry for each in page.changes]),
+            _encode(restored),
+        )
+        self.index(page.changes)
+        settled = bool(self._redis.run(_SETTLE, self._keys, arguments))
+        self._addresses.repair(_people_among(each.subject for each in restored))
+        self._tenants.repair(_tenants_among(each.subject for each in restored))
+        return settled
+
+    def index(self, changes: Iterable[Change]) -> None:
+        """Indexes the tenants and addresses in these changes, which any release may have made."""
+        changes = [*changes]
+        self._tenants.repair(_tenants_among(each.subject for each in changes))
+        self._addresses.repair(
+            _people_among(
+                each.subject
+                for each in changes
+                if each.mode is not ChangeMode.CHANGE
+                or {*each.set, *each.unset} & {*ADDRESS_CHANNELS}
+            )
+        )
+
+    def reindex(self, subjects: Sequence[str]) -> None:
+        """Repairs the lists of ``INDEXED`` subjects, which 0.3 and earlier did not restore."""
+        self._redis.run(_REINDEX, self._keys, subjects)
+
+    # Copying what Redis has and the archive lacks.
+
+    def request_recopy(self, wanted: bool) -> None:
+        """Notes that everything has to be compared with the archive, or that this is done."""
+        state = self._keys[1]
+        arguments = ("HSET", state, "recopy", 1) if wanted else ("HDEL", state, "recopy")
+        self._redis.execute(Command[int](*arguments))
+
+    def suppressions(self, channel: str, since: datetime | None) -> Iterator[list[str]]:
+        """Yields pages of the subjects of a channel's suppressions: all, or the recent ones."""
+        client: Any = self._redis.client
+        start, index = f"{SUPPRESSIONS}{channel}:", f"{self._prefix}:{SUPPRESSIONS}{channel}"
+        lowest = "-inf" if since is None else str(micros(since))
+        while True:
+            with translated(client):
+                page = client.zrangebyscore(index, lowest, "+inf", 0, PAGE, withscores=True)
+            if page:
+                yield [start + name for name, _ in page]
+            if len(page) < PAGE:
+                return
+            # The next page begins with the last score again, which several entries may share.
+            first, last = page[0][1], page[-1][1]
+            lowest = f"{'(' if first == last else ''}{last:.0f}"
+
+    def cancellations(self) -> Iterator[list[str]]:
+        """Yields pages of the subjects of the cancellations in force, and writes missing ones."""
+        client: Any = self._redis.client
+        cursor, key = None, cancelled_key(self._prefix)
+        while cursor != 0:
+            with translated(client):
+                cursor, page = client.hscan(key, cursor or 0, count=PAGE)
+            adopted: dict[str, Command[Any]] = {}
+            for selector in filterfalse(is_hashed, page):
+                with suppress(KeyError, TypeError, ValueError):  # damage must not end the archiver
+                    arguments = script_arguments(selector, page[selector])
+                    adopted[cancellation_subject(selector)] = ADOPT.command([key], arguments)
+            if adopted:
+                self._redis.execute(*adopted.values())
+                yield [*adopted]
+
+    def marks_and_modes(self) -> Iterator[list[str]]:
+        """Like ``cancellations``, for erasure marks and providers' modes.
+
+        It scans the whole database.
+        """
+        for keys in self._scan("[ae][:r]*", 10 * PAGE):  # one scan for both "a:" and "erased:"
+            yield self.adopt(
+                [
+                    family + found[1]
+                    for key in keys
+                    for family, pattern in _ADOPTED.items()
+                    if (found := pattern.fullmatch(key))
+                ]
+            )
+
+    def adopt(self, subjects: list[str]) -> list[str]:
+        """Updates these marks or modes from the keys that workers read, and returns them."""
+        if subjects:
+            self._redis.run(_ADOPT, self._keys, subjects)
+        return subjects
+
+    def everything(self) -> Iterator[list[str]]:
+        """Yields pages of all subjects that exist. It scans the whole database."""
+        for channel in CHANNELS:
+            yield from self.suppressions(channel, None)
+        for family in (PEOPLE, DEVICES, ENDPOINTS, WORDING, *INDEXED):
+            yield from self._scan(f"{family}*", PAGE)
+
+    def removed(self) -> Iterator[list[str]]:
+        """Yields pages of the subjects that no longer exist because of a recent change."""
+        for name in ("emptied", "forgotten"):
+            cursor = None
+            while cursor != "0":
+                cursor, subjects = self._redis.run(_REMOVED, self._keys, (name, cursor or 0))
+                yield subjects
+
+    def differing(self, archived: Sequence[SubjectState]) -> list[str]:
+        """Returns the subjects that ``copy`` would log."""
+        return [*self._redis.run(_DIFFERING, self._keys, [_encode(archived)])]
+
+    def copy(self, archived: Sequence[SubjectState], *, position: int) -> bool:
+        """Logs each subject that differs from the archive, whose last change is ``position``.
+
+        Returns False, and does nothing, while Redis is behind the archive or the log is long.
+        """
+        arguments = position, _encode(archived)
+        return bool(self._redis.run(_COPY, self._keys, arguments))
+
+    def records_checkpoint(self) -> int:
+        return self.read(limit=1).records_checkpoint
+
+    def note_records_checkpoint(self, number: int) -> None:
+        self._redis.run(_NOTE_CHECKPOINT, self._keys, [number])
+
+    def _scan(self, pattern: str, count: int) -> Iterator[list[str]]:
+        client: Any = self._redis.client
+        cursor, start = None, f"{self._prefix}:"
+        while cursor != 0:
+            with translated(client):
+                cursor, keys = client.scan(cursor or 0, start + pattern, count)
+            yield [key.removeprefix(start) for key in keys]
+
+
+def _people_among(subjects: Iterable[str]) -> set[str]:
+    return {each.removeprefix(PEOPLE) for each in subjects if each.startswith(PEOPLE)}
+
+
+def _tenants_among(subjects: Iterable[str]) -> set[str]:
+    return {each.partition(":")[2] for each in subjects if each.startswith((TENANTS, ENDPOINTS))}
+
+
+def _encode(states: Sequence[SubjectState]) -> str:
+    return json.dumps(
+        [
+            (
+                each.subject,
+                each.fields,
+                *(str(micros(at) if at else 0) for at in (each.at, each.first_at)),
+            )
+            for each in states
+        ]
+    )
+
+
+_PRELUDE: Final = (
+    CHANGE_FUNCTIONS
+    + TENANT_INDEX_FUNCTIONS
+    + TOPIC_INDEX_FUNCTIONS
+    + FACT_FUNCTIONS
+    + CANCELLATION_FUNCTIONS
+    + MARK_FUNCTIONS
+    + MODE_FUNCTIONS
+    + f"local FOLLOWING, FACTS = '{FOLLOWING}', ' {' '.join(FACTS)}'\n"
+    + f"local PAGE, SUPPRESSIONS, TENANTS = {PAGE}, '{SUPPRESSIONS}', '{TENANTS}'"
+    + """
+local log, state = KEYS[1], KEYS[2]
+local prefix = string.sub(state, 1, -#'consent' - 1)
+local emptied, forgotten = state .. ':emptied', state .. ':forgotten'
+local APPLY = {[CANCELLATIONS] = apply_cancellation, [ERASURE_MARKS] = apply_mark,
+  [PROVIDER_MODES] = apply_mode}
+local function split(subject) return string.match(subject, '^([^:]+:)(.*)$') end
+-- Returns the set of subjects with changes in the log, or nil if there are too many to look at.
+local function pending_subjects()
+  if redis.call('XLEN', log) > PAGE then return nil end
+  local subjects = {}
+  for _, entry in ipairs(redis.call('XRANGE', log, '-', '+')) do subjects[entry[2][2]] = true end
+  return subjects
+end
+local function is_cancellation(subject) return string.find(subject, CANCELLATIONS, 1, true) == 1 end
+local function reindex(subject, former)
+  local family, name = split(subject)
+  if family == TENANTS then index_tenant(prefix, name) end
+  if family == FOLLOWING then index_subscriptions(prefix, name) end
+  local key = prefix .. subject
+  if family and string.find(FACTS, ' ' .. family, 1, true) and is_unapplied(key) then
+    local fact = read_hash(key)
+    if APPLY[family] then APPLY[family](prefix, name, fact, former or {}) end
+    redis.call('EXPIREAT', key, fact.kept_until)
+  end
+end
+"""
+)
+
+_ADOPT: Final = Script(
+    _PRELUDE
+    + """
+local ADOPT = {[ERASURE_MARKS] = adopt_mark, [PROVIDER_MODES] = adopt_mode}
+for _, subject in ipairs(ARGV) do
+  reindex(subject)
+  local key, family, name = prefix .. subject, split(subject)
+  local fact = ADOPT[family](prefix, name, read_hash(key))
+  if fact then write_fact(key, fact) end
+end
+"""
+)
+
+_REMOVED: Final = Script(
+    _PRELUDE
+    + """
+local set, subjects = state .. ':' .. ARGV[1], {}
+local cursor, flat = unpack(redis.call('ZSCAN', set, ARGV[2], 'COUNT', PAGE))
+for n = 1, #flat, 2 do
+  local repeated = set == forgotten and redis.call('ZSCORE', emptied, flat[n])
+  if not repeated and redis.call('EXISTS', prefix .. flat[n]) == 0 then
+    subjects[#subjects + 1] = flat[n]
+  end
+end
+return {cursor, subjects}
+"""
+)
+
+_REINDEX: Final = Script(_PRELUDE + "for _, subject in ipairs(ARGV) do reindex(subject) end")
+
+_READ: Final = Script("""
+return {redis.call('HMGET', KEYS[2], 'version', 'position', 'lost', 'archiver', 'recopy', 'held',
+    'archive', 'records'),
+  redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', ARGV[1])}
+""")
+
+_COMPARE_COUNTER: Final = Script(WATCH_FUNCTIONS + "watch_restore(KEYS[2], ARGV[1])")
+
+_NOTE_CHECKPOINT: Final = Script("""
+if tonumber(ARGV[1]) > (tonumber(redis.call('HGET', KEYS[2], 'records')) or 0) then
+  redis.call('HSET', KEYS[2], 'records', ARGV[1])
+end
+""")
+
+_MARK_LOST: Final = Script("""
+redis.call('HSETNX', KEYS[2], 'lost', redis.call('TIME')[1] .. '000')
+if ARGV[1] ~= '' then redis.call('HSET', KEYS[2], 'position', 0, 'version', ARGV[1]) end
+""")
+
+_SETTLE: Final = Script(
+    _PRELUDE
+    + MERGE_FUNCTIONS
+    + f"local SEND_ATS = '{SEND_ATS}'"
+    + """
+local version, next_version, position, complete, archiver = unpack(ARGV)
+local entries, restored = cjson.decode(ARGV[6]), cjson.decode(ARGV[7])
+if (redis.call('HGET', state, 'version') or '') ~= version then return 0 end
+local held, merging, newest = unpack(redis.call('HMGET', state, 'held', 'merging', 'changed'))
+local function note_time(time)
+  if tonumber(time) <= (tonumber(newest) or 0) then return end
+  newest = time
+  redis.call('HSET', state, 'changed', time)
+end
+local function merged(subject, archived, at)
+  local own, family = read_hash(prefix .. subject), split(subject)
+  if not next(own) then
+    local removed_at = redis.call('ZSCORE', emptied, subject)
+      or family ~= SUPPRESSIONS and redis.call('ZSCORE', forgotten, subject)
+    return (tonumber(removed_at) or 0) > at and own or archived
+  end
+  if at > tonumber(merging) then return merge(family, archived, own) end
+  return merge(family, own, archived)
+end
+local function note_removal(id, fields)
+  local subject, mode, written = fields[2], fields[8], fields[10]
+  if string.find(subject, SEND_ATS, 1, true) == 1 then return end
+  local is_empty = written == '{}' and redis.call('EXISTS', prefix .. subject) == 0
+  local set = mode == 'forget' and forgotten or is_empty and emptied
+  if not set then return redis.call('ZREM', emptied, subject) end
+  redis.call('ZADD', set, string.match(id, '%d+') .. '000', subject)
+  redis.call('EXPIRE', set, FACT_KEPT)
+end
+for _, set in ipairs({emptied, forgotten}) do
+  redis.call('ZREMRANGEBYSCORE', set, 0, seconds_from_now(-FACT_KEPT) .. '000000')
+end
+if #entries > 0 then
+  local archived = redis.call('XRANGE', log, entries[1], entries[#entries])
+  if #archived ~= #entries then return 0 end
+  for _, entry in ipairs(archived) do note_removal(unpack(entry)) end
+  redis.call('XDEL', log, unpack(entries))
+  note_time(string.match(entries[#entries], '%d+') .. '000')
+end
+redis.call('HSET', state, 'version', next_version)
+if archiver == '1' then redis.call('HSET', state, 'archiver', 1) end
+
+if #restored > 0 then
+  -- A change that the archive does not have yet would be overwritten.
+  local pending = pending_subjects()
+  for _, each in ipairs(restored) do
+    if not pending or pending[each[1]] then return 0 end
+  end
+end
+for _, each in ipairs(restored) do
+  local subject, fields, changed_at, first_at = unpack(each)
+  local key = prefix .. subject
+  -- Another archive may never have had this suppression, so its lack of a history proves nothing.
+  if merging and first_at == '0' and split(subject) == SUPPRESSIONS then fields = read_hash(key) end
+  if merging then fields = merged(subject, fields, tonumber(changed_at)) end
+  note_time(changed_at)
+  local index, recipient_key = string.match(subject, '^(' .. SUPPRESSIONS .. '[^:]+):(.+)$')
+  -- 0.2 and earlier stored suppressions without logging them. The log's times are milliseconds.
+  local since = index and tonumber(redis.call('HGET', key, 'since'))
+  local unlogged = since and since >= tonumber(changed_at) + 1000
+  if not unlogged or fields.since and not fields.scope then
+    local former = is_cancellation(subject) and read_hash(key)
+    redis.call('DEL', key)
+    write_fields(key, fields)
+    reindex(subject, former)
+    if index and fields.since then
+      redis.call('ZADD', prefix .. index, fields.since, recipient_key)
+    elseif index then
+      redis.call('ZREM', prefix .. index, recipient_key)
+    end
+  end
+end
+
+local settling = complete == '1' and redis.call('EXISTS', state .. ':settling') == 1
+if complete == '1' and not settling then
+  -- If the archive has less than a worker has seen, there is nothing more to wait for.
+  position = math.max(tonumber(position), tonumber(redis.call('HGET', state, 'seen')) or 0)
+  redis.call('HDEL', state, 'seen', 'merging')
+  if not held then redis.call('HDEL', state, 'lost', 'ended') end
+end
+redis.call('HSET', state, 'position', string.format('%.0f', position))
+return settling and 0 or 1
+"""
+)
+
+_COMPARE: Final = (
+    _PRELUDE
+    + """
+local function listed_after(set, subject, time)
+  return time ~= '0' and (tonumber(redis.call('ZSCORE', set, subject)) or 0) > tonumber(time)
+end
+-- Returns the mode and the fields of the change that the archive needs, if it needs one.
+local function compare(subject, archived, last_at, first_at)
+  local fields, differs = read_hash(prefix .. subject), false
+  fields.unreported = nil
+  if is_cancellation(subject) then fields.selector = nil end
+  for name, value in pairs(fields) do differs = differs or archived[name] ~= value end
+  for name in pairs(archived) do differs = differs or not fields[name] end
+  local is_known = next(fields) or not differs or listed_after(emptied, subject, last_at)
+    -- An erasure never removes a suppression.
+    or split(subject) ~= SUPPRESSIONS and listed_after(forgotten, subject, last_at)
+  if not is_known then return end
+  if listed_after(forgotten, subject, first_at) then return 'forget', fields end
+  local erased = fields.recipient == 'erased' or fields.erased and fields.erased ~= archived.erased
+  if differs then return erased and 'forget' or 'replace', fields end
+end
+"""
+)
+
+_DIFFERING: Final = Script(
+    _COMPARE
+    + """
+local subjects = {}
+for _, each in ipairs(cjson.decode(ARGV[1])) do
+  if compare(unpack(each)) then subjects[#subjects + 1] = each[1] end
+end
+return subjects
+"""
+)
+
+_COPY: Final = Script(
+    _COMPARE
+    + """
+local position, lost, recopy, held =
+  unpack(redis.call('HMGET', state, 'position', 'lost', 'recopy', 'held'))
+local pending, is_behind = pending_subjects(), (tonumber(position) or 0) < tonumber(ARGV[1])
+if lost and not held or not pending or is_behind then return 0 end
+for _, each in ipairs(cjson.decode(ARGV[2])) do
+  local mode, fields = compare(unpack(each))
+  -- A pending change explains the difference, unless the archive also lacks earlier ones.
+  if mode and (recopy or not pending[each[1]]) then
+    log_change(log, prefix .. each[1], 'copied', 'notify', mode, fields)
+  end
+end
+return 1
+"""
+)

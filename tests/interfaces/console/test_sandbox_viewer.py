@@ -275,9 +275,30 @@ def test_what_does_not_exist_is_refused(http, path, status):
     assert http.get(path).status_code == status
 
 
+def test_the_empty_start_page_leads_only_operators_to_the_sandbox(deployment, http):
+    deployment.environ |= {
+        "NOTIFY_API_LISTEN": deployment.api_url.removeprefix("http://"),
+        "NOTIFY_CONSOLE_LISTEN": deployment.console_url.removeprefix("http://"),
+    }
+    with (Path(deployment.environ["NOTIFY_CONFIG"]) / "notify.toml").open("a") as file:
+        file.write(
+            '\n[console]\nlogin = "proxy"\ntrusted_proxies = ["127.0.0.1/32"]\n'
+            'groups = { supports = "support", operators = "operator" }\n'
+        )
+    api = deployment.start("api", "--sandbox-viewer", deployment.sandbox.http_url)
+    deployment.until_logged(api, '"event":"ready"')
+    for group, links in (("supports", 0), ("operators", 2)):  # in the menu, and in the text
+        headers = {"X-Forwarded-User": "ann", "X-Forwarded-Groups": group}
+        start = http.get(deployment.console_url, headers=headers).text
+        assert "var/up/env" in start and "notify send email" in start
+        assert start.count('href="/sandbox"') == links
+
+
 def test_an_ordinary_api_has_no_viewer_even_with_a_sandbox(deployment, http):
     deployment.api(console=True)
     assert 'href="/sandbox"' in http.get("/").text
-    assert 'href="/sandbox"' not in http.get(deployment.console_url).text
+    start = http.get(deployment.console_url).text
+    assert "notify send email YOUR_ADDRESS" in start
+    assert 'href="/sandbox"' not in start and "var/up/env" not in start
     for path in ("sandbox", "sandbox/inbox", "sandbox/api/p/inbox.js"):
         assert http.get(f"{deployment.console_url}/{path}").status_code == 404

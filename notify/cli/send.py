@@ -149,7 +149,7 @@ def send(
     notify send webhook https://example.com/hook --data '{"order": 7}'
     notify send push android:TOKEN --subject Shipped --body "On its way" --link shop://orders/7
     notify send person u42 --template shipped --var order=7 --to email=ada@example.com
-    echo "Your code is 5521" | notify send sms +491701234567 --body -
+    echo "Your order has shipped" | notify send sms +491701234567 --body -
     echo 552104 | notify send sms +491701234567 --template code --var code=-
     notify send sms +491701234567 --body "Today!" --at 2027-03-01T09:00 --zone Europe/Berlin
     notify send --file people.csv

@@ -35,7 +35,7 @@ def write_instructions(
     with private_file(directory / "env") as file:
         file.write("".join(lines).encode())
     console = f"http://{environ['NOTIFY_CONSOLE_LISTEN']}/"
-    text = {"channel": "sms", "recipient": "+491701234567", "body": "Your code is 5521"}
+    text = {"channel": "sms", "recipient": "+491701234567", "body": "Your order has shipped"}
     what = "an SMS"
     if "email" in real:
         what = "yourself an email"

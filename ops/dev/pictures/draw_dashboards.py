@@ -121,7 +121,12 @@ def play_outage() -> int:
         sandbox.script(refused, then=Answer(status=400))
         traffic: list[dict[str, Any]] = [
             {"channel": "sms", "recipient": phone, "body": "Shipped"},
-            {"channel": "sms", "recipient": phone, "body": "Code 5521", "priority": "urgent"},
+            {
+                "channel": "sms",
+                "recipient": phone,
+                "body": "Your driver is here",
+                "priority": "urgent",
+            },
             {"channel": "sms", "recipient": refused, "body": "Shipped"},
             {"channel": "email", "recipient": "ada@example.com", "subject": "Hi", "body": "Hi"},
             {"channel": "webhook", "recipient": hook, "data": 7, "priority": "urgent"},

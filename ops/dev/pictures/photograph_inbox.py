@@ -114,7 +114,7 @@ def samples() -> list[Notification]:
     event = {"type": "order.paid", "order": 4711}
     return [
         Notification(channel="email", recipient="bo@example.org", subject="Welcome", body="Hello"),
-        Notification(channel="sms", recipient="+491701234567", body="Your code is 5521"),
+        Notification(channel="sms", recipient="+491701234567", body="Your table is ready"),
         Notification(channel="webhook", recipient="https://erp.example.com/orders", data=event),
         Notification(channel="push", recipient=example_device("android"), **shipped),
         Notification(channel="sms", recipient="+491701234512", body="Your parcel is on its way →"),

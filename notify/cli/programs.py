@@ -137,12 +137,18 @@ def api(context: Context, sandbox_viewer: str | None, save_drafts: bool) -> None
     help="Keep data and logs in this directory.",
 )
 @click.option(
+    "--hello",
+    is_flag=True,
+    help="Once ready, send an SMS, an email and a webhook, and print their results. A channel is"
+    " left out unless all of its providers are the sandbox.",
+)
+@click.option(
     "--real-webhooks", is_flag=True, help="Send webhooks to their URLs instead of the sandbox."
 )
 @click.option(
     "--verbose", is_flag=True, help="Show all log lines, not only messages' results and warnings."
 )
-def up(data: Path, real_webhooks: bool, verbose: bool) -> None:
+def up(data: Path, hello: bool, real_webhooks: bool, verbose: bool) -> None:
     """Run RabbitMQ, Redis, sandbox gateways and Notify's services in the foreground.
 
     Uses ./config, or the default configuration if there is none. Prints a curl command for the HTTP
@@ -151,4 +157,4 @@ def up(data: Path, real_webhooks: bool, verbose: bool) -> None:
     """
     from notify.local.up import run_up
 
-    run_up(data, echo, real_webhooks=real_webhooks, verbose=verbose)
+    run_up(data, echo, hello=hello, real_webhooks=real_webhooks, verbose=verbose)

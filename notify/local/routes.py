@@ -5,6 +5,7 @@ from urllib.parse import urlsplit
 
 from notify.config import Settings
 from notify.config.destinations import destination, is_sandbox, listed_providers
+from notify.config.providers import reports_clicks
 from notify.config.types import is_loopback
 
 
@@ -34,12 +35,14 @@ def route_lines(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]
 def link_warnings(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
     """Yields a warning for each URL on this machine that a real provider's messages depend on."""
     real = " and ".join(real_channels(settings, environ))
+    channels = settings.channels.values()
+    awaits_clicks = any(reports_clicks(each) for own in channels for each in own.providers)
     for key, url, effect in (
         ("links.url", settings.links.url, "recipients cannot open unsubscribe or preference links"),
         ("receipts.url", settings.receipts.url, "a vendor cannot post receipts"),
     ):
-        # "notify up" sets this variable only for the sandbox's own receipts.
-        is_ours = key == "receipts.url" and "NOTIFY_RECEIPTS_URL" in environ
+        # "notify up" sets this variable for the sandbox's receipts. No vendor's clicks reach it.
+        is_ours = key == "receipts.url" and "NOTIFY_RECEIPTS_URL" in environ and not awaits_clicks
         if real and url and not is_ours and is_loopback(urlsplit(url).hostname or ""):
             yield (
                 f"{key} leads to localhost ({url}), so for real {real} messages, {effect}; set it"

@@ -23,10 +23,12 @@ from notify.config.provider_warnings import provider_warnings
 from notify.config.purpose_checks import purpose_problems
 from notify.config.server_certificate import read_certificate
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
+from notify.core.placeholders import callback_host
 from notify.errors import ConfigError
 from notify.local.application import SampleApplication, enter_urls
 from notify.local.changed_files import ChangedFiles
 from notify.local.forks import ForkedService
+from notify.local.hello import ID_PREFIX, say_hello
 from notify.local.linked_config import LINKED_CONFIG, follow_channels, link_config, sync_api_keys
 from notify.local.processes import (
     Supervisor,
@@ -61,11 +63,18 @@ _NOT_STARTED: Final = Servers(
     management_url=f"http://notify:notify@{LOOPBACK}:1",
     redis_url=f"redis://{LOOPBACK}:1/0",
 )
+_STAND_IN_RECEIPTS: Final = f"http://{LOOPBACK}:1/receipts"
 _POLL_SECONDS: Final = 0.4
 _STEPS_PER_COMPARISON: Final = 4
 _PATIENCE: Final = 120.0
 # Of the lines at the level INFO, those about a message, a recipient or a refused request are shown.
 _ROUTINE: Final = re.compile(r"[\d:.]+ INFO (?!.* (?:id|recipient|schedule|route|reply)=)")
+# Not shown either are the lines about what the user has not sent: the messages of --hello, and the
+# successful callbacks to the sample application.
+_OUR_OWN: Final = re.compile(
+    rf"[\d:.]+ INFO (?:.* id={_APPLICATION}:{ID_PREFIX}"
+    rf"| *sent .* recipient=\S*/{re.escape(callback_host(_APPLICATION))})"
+)
 _COLOURS: Final = ("cyan", "yellow", "green", "magenta", "blue", "bright_red")
 
 
@@ -73,11 +82,13 @@ def run_up(
     directory: Path,
     announce: Callable[[str], None],
     *,
+    hello: bool = False,
     real_webhooks: bool = False,
     verbose: bool = False,
 ) -> None:
     """Runs until SIGINT or SIGTERM. With ``verbose``, it also shows the routine lines of the logs.
 
+    With ``hello``, it sends a first message on each channel that leads to the sandbox.
     Raises ``ConfigError`` before any server is started, or ``Unavailable`` with one line that says
     what does not start.
     """
@@ -109,7 +120,7 @@ def run_up(
         if (source / CALLBACKS_FILE).exists():
             with private_file(config / CALLBACKS_FILE) as copy:
                 copy.write((source / CALLBACKS_FILE).read_bytes())
-        settings = load_settings(config, _with_a_key(environ))
+        settings = load_settings(config, _with_stand_ins(config, environ, sandbox))
         if loss := provision.declare_all(settings):
             announce(f"warning: {loss}")
         with Stores(settings) as stores:
@@ -121,7 +132,7 @@ def run_up(
             config,
             _reserve_address(settings.api.listen, stack),
             callbacks_to=sandbox if needs_callback else None,
-            receipts=_needs_local_receipts(settings, sandbox),
+            receipts=settings.receipts.url == _STAND_IN_RECEIPTS,
             links=settings.links.url is None,
         )
         environ |= application.environ
@@ -142,6 +153,7 @@ def run_up(
         api = api_with_viewer(sandbox) + saving
         wanted = commands() | {"exporter": notify("exporter"), "api": api}
         logs = directory / "log"
+        announce("Notify's services: starting")
         stack.enter_context(
             Supervisor(wanted, logs=logs, environ=environ, announce=announce, launch=ForkedService)
         )
@@ -168,6 +180,9 @@ def run_up(
             *link_warnings(running, environ),
         ):
             announce(f"warning: {problem}")
+        if hello:
+            for line in say_hello(application, running, environ, lambda: next(following)):
+                announce(line)
         real = real_channels(running, environ)
         announce(write_instructions(directory, environ, application, real))
         reported: tuple[str, ...] = ()
@@ -190,7 +205,8 @@ def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
         source = (config / MAIN_FILE).readlink().parent
     with Sandbox() as sandbox:
         environ = environment(_NOT_STARTED, sandbox, config.parent, _NAME)
-        settings = load_before_adding_callback(source, _with_a_key(environ), _APPLICATION)
+        environ = _with_stand_ins(source, environ, sandbox)
+        settings = load_before_adding_callback(source, environ, _APPLICATION)
     if settings.problems:
         raise ConfigError(settings.problems)
     if settings.redis.cluster_url and not servers_from_environment():
@@ -205,10 +221,17 @@ def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
     return source
 
 
-def _with_a_key(environ: dict[str, str]) -> dict[str, str]:
-    """Adds a stand-in for the encryption key that the sample application brings later."""
-    key = secrets.token_urlsafe(32)
-    return environ | {"NOTIFY_ENCRYPTION_KEY": key, "NOTIFY_ENCRYPTION_KEY_FILE": ""}
+def _with_stand_ins(config: Path, environ: dict[str, str], sandbox: Sandbox) -> dict[str, str]:
+    """Adds stand-ins for the settings that the sample application brings later.
+
+    These are the encryption key and the URL for receipts, without which some providers are invalid.
+    """
+    secret = secrets.token_urlsafe(32)
+    environ = environ | {"NOTIFY_ENCRYPTION_KEY": secret, "NOTIFY_ENCRYPTION_KEY_FILE": ""}
+    if _needs_local_receipts(load_before_adding_callback(config, environ, _APPLICATION), sandbox):
+        environ["NOTIFY_RECEIPTS_URL"] = _STAND_IN_RECEIPTS
+        environ |= {"NOTIFY_RECEIPTS_SECRET": secret, "NOTIFY_RECEIPTS_SECRET_FILE": ""}
+    return environ
 
 
 def _namespace(directory: Path) -> str:
@@ -240,7 +263,7 @@ def _smtp_environ(settings: Settings, held: ExitStack) -> dict[str, str]:
 def _needs_local_receipts(settings: Settings, sandbox: Sandbox) -> bool:
     """Whether to ask for receipts at a loopback URL, for which a real gateway may refuse a text."""
     providers = [each for own in settings.phone_channels.values() for each in own.providers]
-    if settings.receipts.url or not settings.archive.keep_sent or not providers:
+    if settings.receipts.url or not settings.archive.keep_sent:
         return False
     environ = {"NOTIFY_SANDBOX_HTTP": sandbox.http_url}
     return all(is_sandbox(each, environ) for each in providers)
@@ -263,6 +286,6 @@ def _follow_logs(logs: Path, names: Iterable[str], *, verbose: bool) -> Iterator
             if lines:
                 shown[path] = shown.get(path, 0) + len(lines) + 1
             for line in lines.decode(errors="replace").splitlines():
-                if verbose or not _ROUTINE.match(line):
+                if verbose or not (_ROUTINE.match(line) or _OUR_OWN.match(line)):
                     console.print(Text.assemble((f"{name:<8} | ", colours.get(name, "")), line))
         yield

@@ -34,6 +34,16 @@ pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis]
 
 INSTRUCTIONS = re.compile(r"(?s)(  curl .*)\n(  \. .*  notify find \S+)\n\nThe console: (\S+)\n")
 CREATE_KEY = "notify api-key create shop --scope read"
+# It is valid only with the URL for receipts that ``notify up`` brings.
+REPORTS_CLICKS = """
+[[providers]]
+name = "clicks"
+type = "profile"
+profile = "postmark-api"
+report_clicks = true
+values = { api = "${NOTIFY_SANDBOX_HTTP:-http://127.0.0.1:8025}", sender = "shop@example.com" }
+secrets.server_token_file = "receipts-secret"
+"""
 
 
 @dataclass
@@ -112,12 +122,13 @@ def both(installed, servers, tmp_path_factory):
     initialised = Terminal(tmp_path_factory.mktemp("init"), installed | servers.environment())
     initialised.run("notify init")
     initialised.earlier_key = initialised.run(CREATE_KEY)
+    (initialised.directory / "config/channels/email.toml").write_text(REPORTS_CLICKS)
 
     with ExitStack() as stack:
         stack.callback(delete_virtual_host, initialised, servers)
         running = [
             GuardedProcess(command.split(), log=each.log, cwd=each.directory, env=each.environ)
-            for each, command in ((bare, "notify up"), (initialised, "notify up --verbose"))
+            for each, command in ((bare, "notify up --hello"), (initialised, "notify up --verbose"))
         ]
         for process in running:
             stack.callback(process.stop, 60)
@@ -159,13 +170,29 @@ def test_routine_log_lines_are_shown_only_with_verbose(bare, initialised):
     assert "unnoticed" not in start + initialised.log.read_text()
 
 
+def test_a_provider_that_reports_clicks_is_in_use(initialised):
+    assert "email    the sandbox (clicks)" in initialised.log.read_text()
+
+
+def test_hello_reports_three_messages_that_the_sandbox_has(bare, initialised):
+    start = bare.log.read_text().partition("The console: ")[0]
+    lines = re.findall(r"(?m)^  (\w+) +(\w+) +to \S+ +id (\S+)$", start)
+    states = [("sms", "delivered"), ("email", "sent"), ("webhook", "sent")]
+    assert [line[:2] for line in lines] == states
+    greetings = [each for each in bare.received() if "Hello from" in f"{each.subject}{each.body}"]
+    assert [each.channel for each in greetings] == ["sms", "email", "webhook"]
+    assert "delivered" in bare.run(f". var/up/env; notify status {lines[0][2]}")
+    assert "hello" not in initialised.log.read_text()
+
+
 def test_the_printed_curl_delivers_an_sms_in_each_of_two_runs(both):
     ids = [json.loads(each.run(each.instructions()[0]))["id"] for each in both]
     for terminal, id in zip(both, ids, strict=True):
         _, find, console = terminal.instructions()
 
-        def called_back(terminal=terminal):
-            return any("notification.delivered" in each.body for each in terminal.received())
+        def called_back(terminal=terminal, id=id):
+            events = (each.body for each in terminal.received() if id in each.body)
+            return any("notification.delivered" in each for each in events)
 
         eventually(called_back, "its callback", 60)
         sent = rf" INFO +sent id={id} "
@@ -176,8 +203,12 @@ def test_the_printed_curl_delivers_an_sms_in_each_of_two_runs(both):
         assert id in requests.get(f"{console}sandbox", timeout=30).text
         for name in SCRIPTS:  # They are in the wheel.
             assert requests.get(f"{console}sandbox/api/p/{name}", timeout=30).status_code == 200
-        assert [each.id for each in terminal.received() if each.channel == "sms"] == [id]
+        texts = [each.id for each in terminal.received() if each.channel == "sms"]
+        assert [each for each in texts if "hello" not in each] == [id]
     assert not (both[0].directory / "config").exists()
+    callback = r"INFO +sent .*dev\.callback\.invalid"
+    eventually(lambda: re.search(callback, both[1].log.read_text()), "the verbose line")
+    assert not re.search(callback, both[0].log.read_text())
 
 
 def test_drafts_are_on_and_are_saved_only_in_the_users_own_configuration(bare, initialised):
@@ -255,7 +286,8 @@ def test_three_commands_lead_to_an_email_at_a_real_mail_server(installed, server
         user.run("notify init")
         options = shlex.join(server.options)
         user.run(f'echo "$SECRET" | notify providers add smtp {options} --secret password=-')
-        up = GuardedProcess(["notify", "up"], log=user.log, cwd=user.directory, env=user.environ)
+        command = ["notify", "up", "--hello"]
+        up = GuardedProcess(command, log=user.log, cwd=user.directory, env=user.environ)
         stack.callback(delete_virtual_host, user, servers)
         stack.callback(up.stop, 60)
         eventually(lambda: user.instructions() or not up.alive(), "the instructions", 240)
@@ -263,7 +295,9 @@ def test_three_commands_lead_to_an_email_at_a_real_mail_server(installed, server
         assert f"email    the mail server 127.0.0.1:{server.port} (smtp)" in said
         assert "sms      the sandbox (sandbox-sms)" in said
         assert "warning: links.url leads to localhost" in said
-        assert "YOUR_ADDRESS" in said and "+49" not in said
+        assert "email    left out, because not all" in said and "sms      delivered" in said
+        instructions = said.partition("Notify runs until")[2]
+        assert "YOUR_ADDRESS" in instructions and "+49" not in instructions
 
         user.run(". var/up/env; notify send email ada@example.com --subject Hi --body Real --id a")
         (mail,) = eventually(lambda: list(server.mails), "the email", 60)

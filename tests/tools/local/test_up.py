@@ -89,6 +89,28 @@ def test_tenants_accounts_need_no_key_of_the_site(tmp_path, monkeypatch):
         run_up(Path("var/up"), sys.exit)
 
 
+@pytest.mark.parametrize("sms", ["sandbox", "none", "real"])
+def test_clicks_need_no_url_of_the_site_unless_a_gateway_is_real(sms, tmp_path, monkeypatch):
+    """A real gateway would be given the loopback URL too, and may then refuse the SMS."""
+    config = shutil.copytree(ROOT / "config", tmp_path / "config")
+    (config / "token").write_text("secret" * 8)
+    (config / "channels/email.toml").write_text(
+        '[[providers]]\nname = "postmark"\ntype = "profile"\nprofile = "postmark-api"\n'
+        'report_clicks = true\nvalues.api = "http://127.0.0.1:1"\nvalues.sender = "a@example.com"\n'
+        f'secrets.server_token_file = "{config}/token"\n'
+    )
+    file = config / "channels/sms.toml"
+    if sms == "none":
+        file.unlink()
+    elif sms == "real":
+        file.write_text(file.read_text().replace("NOTIFY_SANDBOX_HTTP:-", "GATEWAY:-"))
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    refused = pytest.raises(ConfigError, match=r"report_clicks: needs receipts\.url")
+    with refused if sms == "real" else pytest.raises(SystemExit, match=r"^configuration: config$"):
+        run_up(Path("var/up"), sys.exit)
+
+
 def test_the_cluster_of_a_production_configuration_is_not_used(tmp_path, monkeypatch):
     shutil.copytree(ROOT / "config", tmp_path / "config")
     (tmp_path / "config/notify.toml").write_text('[redis]\ncluster_url = "redis://127.0.0.1:1"')

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from notify.config import Settings
 from notify.config.destinations import is_sandbox, listed_providers
-from notify.core.record import State
+from notify.core.lifecycle.record import State
 from notify.errors import Unavailable
 from notify.local.application import SampleApplication
 

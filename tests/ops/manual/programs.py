@@ -63,6 +63,7 @@ NOT_RUN: Final = {
     "readlink": _MACHINE,
     "sha256sum": _MACHINE,
     "for": "a loop over the fixed ports of an installed system",
+    "ops/up": "installs packages: tests/tools/local/test_up_script.py, and ops/dev/try-up",
     "ops/test": "runs the tests",
     ".venv/bin/notify": (
         "up and drills run for long: tests/tools/local/test_crashes.py, tests/tools/drills"

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 SETUP = Path(__file__).parents[3] / "ops" / "setup"
+LOCKS = ("ops/requirements-run.lock", "ops/requirements.lock")
 POLICY = "usr/sbin/policy-rc.d"
 OLD = ("etc/systemd/system/multi-user.target.wants/old.service", "etc/rc3.d/S01old")
 NEW = (
@@ -148,14 +149,18 @@ def test_settings_that_the_package_brings_stay(system: Path) -> None:
     assert (settings.name, settings.read_text()) == ("createcluster.conf", "shipped\n")
 
 
-def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
+def test_each_level_has_only_the_tools_that_it_needs(tmp_path: Path) -> None:
     found = ("has_postgresql", "has_nginx", "has_postfix", "has_library", "command")
     nothing = "".join(f"{name}() {{ return 1; }}\n" for name in found)
     nothing += "packaged_python() { echo 3.13; }\n"
-    assert run(f"{nothing}missing_tools\n", directory=tmp_path).lines == []
-    outcome = run(f"{nothing}for_tests=--tests\nmissing_tools\n", directory=tmp_path)
+    for level in ("--run", "--python"):
+        assert run(f"{nothing}level={level}\nmissing_tools\n", directory=tmp_path).lines == []
+    small = ["curl", "openssl", "procps", "gcc", "libc6-dev"]
+    assert run(f"{nothing}missing_tools\n", directory=tmp_path).lines == small
+    outcome = run(f"{nothing}level=--tests\nmissing_tools\n", directory=tmp_path)
     gateways = ["nginx-light", "libnginx-mod-http-echo", "postfix"]
     assert outcome.lines == [
+        *small,
         "prometheus",
         "prometheus-alertmanager",
         "postgresql",
@@ -164,14 +169,9 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
         "iproute2",
         *gateways,
         "chromium-headless-shell",
-        "curl",
         "msmtp",
         "kannel",
-        "openssl",
-        "procps",
         "systemd",
-        "gcc",
-        "libc6-dev",
         "libpython3.13",
     ]
 
@@ -219,7 +219,7 @@ BARE_SYSTEM = "has_rabbitmq() { false; }\nhas_redis() { false; }\nunset NOTIFY_B
         ("--python", True, []),
         ("--python", False, ["python3-venv", "half-done"]),
         ("--node", True, ["npm", "half-done"]),
-        ("", True, ["rabbitmq-server", "redis-server", "half-done"]),
+        ("--run", True, ["rabbitmq-server", "redis-server", "half-done"]),
     ],
 )
 def test_the_virtual_environment_alone_needs_no_system_package(
@@ -228,14 +228,67 @@ def test_the_virtual_environment_alone_needs_no_system_package(
     (tmp_path / "var/setup").mkdir(parents=True)
     (tmp_path / "var/setup/packages").write_text("half-done\n")
     system = f"{BARE_SYSTEM}command() {{ false; }}\npython3() {{ {str(has_venv).lower()}; }}\n"
-    outcome = run(f"{system}for_tests={option}\nmissing_packages\n", directory=tmp_path)
+    outcome = run(f"{system}level={option}\nmissing_packages\n", directory=tmp_path)
     assert (outcome.code, outcome.lines) == (0, packages)
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    """The files that decide whether .venv is current, and a .venv that is not."""
+    for name in ("pyproject.toml", *LOCKS, ".venv/bin/python", ".venv/bin/notify"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"#!/bin/sh\n# {name}\n")
+        (tmp_path / name).chmod(0o755)
+    (tmp_path / "ops/setup").touch()
+    return tmp_path
+
+
+def installed_by(level: str, checkout: Path, system: str = "system_ready() { :; }") -> list[str]:
+    """Runs the whole script, and returns what it asks apt and pip to install."""
+    commands = f"""
+        readlink() {{ echo "$PWD/ops/setup"; }}
+        for name in check_free_space check_apt protect_services release_services venv_usable; do
+            eval "$name() {{ :; }}"
+        done
+        missing_tools() {{ :; }}
+        missing_servers() {{ :; }}
+        apt_install_with_repair() {{ echo "$@" >>installed; touch has-python; }}
+        pip_install() {{ echo "$1" >>installed; }}
+        {system}
+        : >installed
+        main {level}
+    """
+    outcome = run(commands, directory=checkout)
+    assert outcome.code == 0, outcome
+    return (checkout / "installed").read_text().splitlines()
+
+
+def test_the_packages_for_tests_are_added_once_and_suffice_for_running(checkout: Path) -> None:
+    for_running, full = LOCKS
+    steps = [("--run", [for_running]), ("--run", []), ("", [full]), ("--run", []), ("--python", [])]
+    assert [(level, installed_by(level, checkout)) for level, _ in steps] == steps
+    (checkout / "pyproject.toml").write_text("another version")
+    assert installed_by("--run", checkout) == [for_running]
+    assert installed_by("--python", checkout) == [full]
+
+
+def test_a_system_without_python_gets_it_and_curl(checkout: Path) -> None:
+    bare = """
+        command() { [[ -e has-python ]]; }
+        python3() { [[ -e has-python ]]; }
+    """
+    assert installed_by("--run", checkout, bare) == ["python3-venv curl", LOCKS[0]]
+
+
+def test_curl_alone_is_not_installed_for_running(checkout: Path) -> None:
+    assert installed_by("--run", checkout, "command() { [[ $2 != curl ]]; }") == [LOCKS[0]]
 
 
 @pytest.mark.parametrize(
     ("commands", "problem"),
     [
         ("PATH=/nowhere\ncheck_apt a b", "apt-get is not available: install a b"),
+        ("cd() { :; }\nmain --tset", "unknown option --tset"),
         ("PATH=/nowhere\ncheck_python", "python3 was not found: install Python 3.11 or later"),
         (
             'python3() { [[ $1 == -V ]] && echo "Python 3.9.2"; }\ncheck_python',

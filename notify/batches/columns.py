@@ -7,7 +7,6 @@ from functools import cached_property
 from typing import Any, Final
 
 from notify.batches.batch import Row
-from notify.batches.person_cells import read_to_cell
 from notify.batches.recipient_cells import (
     check_apostrophes,
     check_single,
@@ -48,6 +47,8 @@ COLUMNS: Final = tuple(
 )
 # These cells are not trimmed: their text may be indented.
 _VERBATIM: Final = ("body", "html")
+# Semicolons separate the items in these cells.
+_LIST_COLUMNS: Final = ("to.push", "to.quiet")
 _LOWER_CASE: Final = ("channel", "priority")
 # In JSON, null for one of these means "none", even if an option or a schedule gives a default.
 _OPTIONAL: Final = (*RENDERED, "collapse_key", "unsubscribe", "callback")
@@ -267,5 +268,12 @@ def _nest(values: Mapping[str, Any]) -> dict[str, Any]:
             mapping = nested.setdefault(_MAPPINGS[prefix], {})
             if not isinstance(mapping, dict):
                 raise InvalidNotification(_MAPPINGS[prefix], "must be an object")
-            mapping[name] = read_to_cell(column, value)
+            mapping[name] = _split_list(column, value)
     return nested
+
+
+def _split_list(column: str, cell: Any) -> Any:
+    """Splits the cell of a list, and returns any other cell as it is."""
+    if column in _LIST_COLUMNS and isinstance(cell, str):
+        return [item for each in cell.split(";") if (item := each.strip())]
+    return cell

@@ -276,9 +276,7 @@ def _send_file(
     *,
     as_json: bool,
 ) -> None:
-    from notify.batches.email_cells import email_cells
-    from notify.batches.person_cells import to_cells
-    from notify.batches.provider_template_cells import provider_template_cells
+    from notify.batches.default_cells import email_cells, provider_template_cells, to_cells
     from notify.batches.recipient_file import STDIN, FileFormat
     from notify.cli.send_file import preview_file, send_file
     from notify.config.languages import read_language

@@ -23,6 +23,7 @@ from notify.config.channels import (
     ChannelSettings,
     EmailSettings,
     PhoneSettings,
+    PushSettings,
     SmsSettings,
     WebhookSettings,
 )
@@ -51,7 +52,6 @@ from notify.config.providers import (
     build_provider_validators,
     reports_clicks,
 )
-from notify.config.push import PushSettings
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import LogSettings, Settings
 from notify.config.shipped import MAIN_FILE, require_config

@@ -21,12 +21,10 @@ from typing import Any, BinaryIO, Final, cast
 
 from notify.batches import Batch, Options, Row
 from notify.batches.batch import CANCELLED, RUNNING
-from notify.batches.email_cells import email_cells
+from notify.batches.default_cells import email_cells, provider_template_cells, to_cells
 from notify.batches.engine import run
 from notify.batches.kept_templates import keep_template, use_version
-from notify.batches.person_cells import to_cells
 from notify.batches.preview import preview
-from notify.batches.provider_template_cells import provider_template_cells
 from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import FileFormat, RecipientFile
 from notify.batches.store import BatchStore

@@ -5,7 +5,6 @@ from typing import Any, Final
 
 import jinja2
 
-from notify.templates.handlebars import handlebars_hint
 from notify.templates.jinja2_internals import missing
 
 _INSIDE: Final = r"""(?:"[^"\n]*"|'[^'\n]*'|(?!\{[{%]|[}%]\}).)*"""
@@ -36,12 +35,23 @@ _WORDINGS: Final = {
     r"""unexpected char ("'"|'"') at \d+""": "a quote is never closed",
     r"unexpected (?:char )?('.*?')(?: at \d+)?": "\\1 cannot stand at this place of an expression",
 }
+# The Jinja form of each Handlebars or Mustache tag, for a template that was copied over.
+_JINJA_FORMS: Final = {
+    r"#\s*each\b|/\s*each\b": "{% for item in items %}{{ item.name }}{% endfor %}",
+    r"#\s*unless\b|/\s*unless\b|\^": "{% if not name %}…{% endif %}",
+    r"#\s*(?:if|equals)\b|/\s*(?:if|equals)\b": "{% if name %}…{% else %}…{% endif %}",
+    r"[#/]": "{% if name %}…{% endif %} or {% for item in items %}…{% endfor %}",
+    r">": '{% include "FILE" %}',
+    r"!": "{# a comment #}",
+    r"\{\s*[\w.]+\s*\}\}\}|&": "{{ name }}; a value is always escaped",
+    r"@(?:index|first|last)": "{{ loop.index0 }}, loop.first or loop.last",
+}
 
 
 def describe_syntax_error(error: jinja2.TemplateSyntaxError, text: str) -> tuple[int, str]:
     """Returns the line at which to correct a file, and the problem."""
     message = error.message or "is not a valid template"
-    if hint := handlebars_hint(text, error.lineno):
+    if hint := _handlebars_hint(text, error.lineno):
         return error.lineno, message + hint
     for tag in _TAG.finditer(text):
         if tag["open"] and tag["close"] != (closer := _CLOSERS[tag["open"]]):
@@ -53,6 +63,20 @@ def describe_syntax_error(error: jinja2.TemplateSyntaxError, text: str) -> tuple
         if found := re.fullmatch(pattern, message):
             return error.lineno, found.expand(wording)
     return error.lineno, message
+
+
+def _handlebars_hint(text: str, line: int) -> str:
+    """Returns advice to append to the error if this line has a Handlebars tag, or else ""."""
+    source = "".join(text.split("\n")[line - 1 : line])
+    found = [
+        (tag.start(), form)
+        for pattern, form in _JINJA_FORMS.items()
+        if (tag := re.search(rf"\{{\{{~?\s*(?:{pattern})", source))
+    ]
+    if not found:
+        return ""
+    _, form = min(found, key=lambda each: each[0])
+    return f"; this looks like Handlebars, but templates are Jinja: write {form}"
 
 
 class MissingValue(jinja2.StrictUndefined):

@@ -17,7 +17,7 @@ from notify import (
     attach,
     run_batch,
 )
-from notify.batches.person_cells import to_cells
+from notify.batches.default_cells import to_cells
 from notify.core.message import decode
 from notify.intake import SendRequest
 from notify.intake.request import FIELDS

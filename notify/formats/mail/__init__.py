@@ -3,5 +3,5 @@
 ``charsets`` is the one decoder of text, which bounces use too. ``headers`` and ``parts`` read with
 it, and never fail. ``layout`` decides what a mail client shows, and what is a file. ``content``
 lists every text, for the console and for redaction. ``short_lines`` repairs what a mail server
-would refuse, with a frozen reading of ``long_subjects``.
+would refuse.
 """

@@ -1,17 +1,23 @@
 """Repairs the long lines and NULs of a submitted email. The result is part of its ids."""
 
+import binascii
 import re
+from collections.abc import Iterator
+from itertools import groupby
 from typing import Final
 
 from notify.core.fields import mime
-from notify.formats.mail.headers import as_encoded_words
-from notify.formats.mail.long_subjects import frozen_reading
+from notify.formats.mail.charsets import codec_of, decode
+from notify.formats.mail.headers import as_encoded_words, one_line
+from notify.formats.mail.parts import from_base64
 
 _MAX_LINE: Final = 998
 _FOLDING_POINT: Final = re.compile(r"([^\r\n]{60,900}?)(?:(?<=,) ?| )(?=\S)|[^\r\n]{1,900}")
 _LONG_LINE: Final = re.compile(rf"\n[^\r]{{{_MAX_LINE + 1}}}")
 _BETWEEN_IDS: Final = re.compile(r"(?<=>)(?=<)")
 _FULL_LINE: Final = re.compile(r"[^\r\n]{900}(?=[^\r\n])")
+_ENCODED_WORD: Final = re.compile(r"=\?([^?\s]{0,80})\?([bq])\?([^?]*+)\?=", re.IGNORECASE)
+_ESCAPES: Final = {b"\x1b$B": "iso-2022-jp", b"\x1b$@": "iso-2022-jp", b"\x1b$)C": "iso-2022-kr"}
 
 
 def with_short_lines(message: str) -> str:
@@ -47,10 +53,44 @@ def _folded(name: str, value: str) -> str:
     if not _is_unsafe(f"{name}:{folded}"):
         return folded
     if name.lower() == "subject":
-        return as_encoded_words(name, frozen_reading(value))
+        return as_encoded_words(name, _read_subject(value))
     folded = _at_spaces(_BETWEEN_IDS.sub(" ", folded))
     return _FULL_LINE.sub("\\g<0>\r\n ", folded) if _is_unsafe(f"{name}:{folded}") else folded
 
 
 def _at_spaces(value: str) -> str:
     return _FOLDING_POINT.sub(lambda found: f"{found[1]}\r\n " if found[1] else found[0], value)
+
+
+def _read_subject(value: str) -> str:
+    """Decodes a subject that is to be encoded anew. The result must never change.
+
+    It therefore uses neither the detector nor Python's parser of headers, which updates change.
+    """
+    texts = []
+    for label, group in groupby(_pieces(value.replace("\r\n", "")), key=lambda each: each[0]):
+        content = b"".join(each for _, each in group)
+        texts.append(decode(content, label if codec_of(label) else _assumed_label(content)))
+    return one_line("".join(texts))
+
+
+def _pieces(value: str) -> Iterator[tuple[str, bytes]]:
+    """Yields the charset and the bytes of each encoded word, and of the text around them."""
+    at = 0
+    for word in _ENCODED_WORD.finditer(value):
+        before, content = value[at : word.start()], word[3].encode("latin-1")
+        if before.strip(" \t") or (before and not at):
+            yield "", before.encode("latin-1")
+        is_base64 = word[2] in "bB"
+        content = from_base64(content) if is_base64 else binascii.a2b_qp(content, header=True)
+        yield word[1].partition("*")[0].lower(), content
+        at = word.end()
+    yield "", value[at:].encode("latin-1")
+
+
+def _assumed_label(content: bytes) -> str:
+    if content.isascii():
+        return next((label for escape, label in _ESCAPES.items() if escape in content), "utf-8")
+    bad = content.decode(errors="replace").count("\ufffd") - content.count("\ufffd".encode())
+    valid = sum(not each.isascii() for each in content.decode(errors="ignore"))
+    return "utf-8" if valid >= bad else "windows-1252"

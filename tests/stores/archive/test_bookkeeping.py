@@ -5,10 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archiver.bookkeeping import SMALL_BATCH
 from notify.archiver.changes import note_checkpoint
 from notify.archiver.health import is_archive_restored
-from notify.archiver.mover import move_batch
+from notify.archiver.mover import SMALL_BATCH, move_batch
 from notify.config import load_settings
 from notify.core.lifecycle.record import State
 from notify.core.storage.archive_meta import CHECKPOINT, LAST_RECORD

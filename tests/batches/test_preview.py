@@ -16,8 +16,6 @@ from tests.support.cli.running import NOWHERE
 from tests.support.configs import EMAIL, SMS, load, write
 from tests.support.deployment import ROOT, sms
 
-pytestmark = pytest.mark.costly
-
 LIMITS = '[providers.limits]\nrate = "20/m"\nunit = "segments"\n'
 SMALL = "[queues.urgent]\nconcurrency = 1\n[queues.normal]\nconcurrency = 1\n"
 RATE = '[providers.limits]\nrate = "10/s"\n'

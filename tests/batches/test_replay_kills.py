@@ -78,7 +78,7 @@ def test_it_goes_on_with_the_same_command(deployment: Deployment, replays: Repla
     check_each_once(deployment, ids)
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_it_is_killed_again_and_again(deployment: Deployment, replays: Replays) -> None:
     ids = dead_letter_some(deployment, 1)
     for step in STEPS * 2:

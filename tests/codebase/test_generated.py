@@ -1,6 +1,6 @@
 """The files that ``ops/generate`` writes are current.
 
-``tests/ops/manual/test_reference.py`` checks the reference pages.
+``test_reference.py`` checks the reference pages.
 """
 
 import json

@@ -120,10 +120,10 @@ def test_the_guard_reaches_the_forks_of_this_suite(tmp_path):
         "codebase/test_dependencies.py",
         "codebase/test_generated.py",
         "codebase/test_maps.py",
-        "ops/manual/test_reference.py",
+        "codebase/test_reference.py",
     ],
 )
 def test_the_rules_of_the_repository_are_checked_in_both_short_runs(name):
     assert (ROOT / "tests" / name).exists()
     markers = markers_around(ROOT / "tests" / name, ROOT)
-    assert markers in ({"unit"}, {"unit", "quick", "peripheral"})
+    assert markers == {"unit"}

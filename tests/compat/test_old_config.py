@@ -18,8 +18,6 @@ from tests.compat.old_config import SECRETS
 from tests.support.configs import SMS, problems
 from tests.support.deployment import sms
 
-pytestmark = pytest.mark.costly
-
 
 @pytest.fixture
 def settings(tmp_path, sandbox):

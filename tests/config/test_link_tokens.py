@@ -49,7 +49,7 @@ def test_an_inbox_token_expires_and_does_not_open_the_preferences():
     assert LINKS.read(token, "preferences", now=0) is None
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_changed_token_is_refused():
     token = token_of(LINKS.preferences_url(ADA, "news"))
     changed = [token.replace(ADA, BO), token.replace("news", "orders"), token[:-1], f"{token}\n"]

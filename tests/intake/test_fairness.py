@@ -19,7 +19,7 @@ from tests.support.web.api_client import Application
 from tests.support.workflows.families_site import SCOPES
 from tests.support.workflows.kind_rows import Event, kinds_site
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.quick]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.essential]
 
 SMS = {"channel": "sms", "recipient": "+491701234567", "body": "Hello"}
 _numbers = count()

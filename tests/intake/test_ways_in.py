@@ -284,6 +284,7 @@ def comparable(values):
     return json.dumps(values | {"labels": labels}, sort_keys=True)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("name", WAYS)
 def test_each_way_in_publishes_the_same_notifications(site, shop, name):
     way, requests, expected = WAYS[name], [], []

@@ -26,8 +26,6 @@ from tests.support.providers.push_values import FCM_TOKEN, apns_settings, fcm_se
 from tests.support.providers.values import hook, hook_settings, mail, mail_settings, sms
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.costly
-
 
 @contextmanager
 def freeing(notification):

@@ -100,6 +100,7 @@ def delivered(deployment: Deployment) -> Counter[str]:
     return Counter(item.id for item in deployment.sandbox.received())
 
 
+@pytest.mark.essential
 def test_each_planned_instant_is_delivered_once(deployment: Deployment, shell: Shell) -> None:
     """With a beat, and by hand beside it."""
     deployment.worker()

@@ -18,7 +18,7 @@ __all__ = ["rig"]
 pytestmark = pytest.mark.redis
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_it_is_fired_once_and_remembers(rig: Rig) -> None:
     planned = rig.put("standup")
     assert rig.tick() == [id_of("standup", planned)]

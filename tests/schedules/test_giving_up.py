@@ -36,7 +36,7 @@ def recorded(rig):
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("days", "others"),
     [

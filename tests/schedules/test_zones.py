@@ -15,7 +15,7 @@ from notify.schedules.recurrence import Recurrence
 from tests.schedules.reference import MINUTE, Clock, Fields, changes, clock, firings, zones
 from tests.support.plugins.budgets import check_budget
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.heavy
 
 COARSE = (
     "30 2 * * *",

@@ -62,7 +62,7 @@ def assert_that_excuses_are_rare(output):
     assert {name: n for name, n in ends.items() if n > MOST_EXCUSED[name] * arrived} == {}
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_what_has_no_excuse_arrives():
     assert "0 of 20 seeds failed" in simulate("0-19")
 

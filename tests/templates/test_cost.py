@@ -10,7 +10,7 @@ from notify.templates import Template, links, positions
 from notify.templates.html_text import html_to_text
 from notify.templates.workflow import DigestContent
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.heavy
 
 FILTERS = "capitalize forceescape lower title trim upper urlencode truncate(900)"
 EACH = "{%% for item in items %%}%s{%% endfor %%}"

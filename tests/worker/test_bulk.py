@@ -16,7 +16,7 @@ SLOW, SOMEBODY = "+491700000001", "+491700000002"
 
 @pytest.mark.parametrize("limits", ["", '[providers.limits]\nrate = "3/s"\n'], ids=bool)
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_single_one_does_not_wait_behind_a_batch(
     limits: str, deploy: Callable[..., Deployment]
 ) -> None:

@@ -91,6 +91,7 @@ def forged_letter(id: str) -> Stranger:
     return Stranger(body=message.body, headers=message.headers, properties=message.properties)
 
 
+@pytest.mark.essential
 def test_what_only_notify_may_say_is_not_believed(deployment: Deployment) -> None:
     url = deployment.publisher_url()
     deployment.archiver()

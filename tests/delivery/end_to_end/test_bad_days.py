@@ -22,7 +22,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_worker_killed_in_mid_send_loses_nothing(deploy: Callable[..., Deployment]) -> None:
     """SIGKILL while the gateway has three requests: with ``resend`` all arrive in the end."""
     deployment = deploy(unknown="resend", deadline="3s", concurrency=3)
@@ -46,7 +46,7 @@ def test_a_worker_killed_in_mid_send_loses_nothing(deploy: Callable[..., Deploym
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_an_interrupted_send_is_archived_where_nobody_may_guess(
     deploy: Callable[..., Deployment],
 ) -> None:

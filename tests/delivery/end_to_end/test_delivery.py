@@ -23,6 +23,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 
+@pytest.mark.essential
 def test_every_channel_delivers_and_the_ledger_says_by_whom(deployment: Deployment) -> None:
     for channel in ("sms", "email", "webhook"):
         deployment.worker(channel)
@@ -111,7 +112,7 @@ def test_retries_that_never_succeed_end_in_the_archive(deploy: Callable[..., Dep
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_the_same_id_is_delivered_once_and_other_content_is_a_conflict(
     deployment: Deployment,
 ) -> None:

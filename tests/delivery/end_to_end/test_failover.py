@@ -145,7 +145,7 @@ def test_what_a_killed_worker_was_sending_goes_to_the_same_provider_again(
     assert second.received() == []
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_an_outage_of_the_first_of_two_is_noticed_by_nobody(
     two: Callable[..., Deployment], sandbox: Sandbox, second: Sandbox
 ) -> None:

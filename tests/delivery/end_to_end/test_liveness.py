@@ -82,7 +82,7 @@ def consumed(deployment: Deployment) -> bool:
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_worker_whose_probes_do_not_come_back_ends(deployment: Deployment) -> None:
     done = run_script(deployment, DUMB)
     assert done.returncode == 70

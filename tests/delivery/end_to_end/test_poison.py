@@ -62,7 +62,7 @@ def until_archived(deployment: Deployment, notification: Notification) -> str:
 
 @pytest.mark.slow
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_poison_reaches_the_limit_is_driven_again_alone_and_archived(
     deploy: Callable[..., Deployment],
 ) -> None:

@@ -63,7 +63,7 @@ def seconds_to(deployment: Deployment, receiver: Sandbox, *notifications: Notifi
 
 @pytest.mark.budgeted
 @pytest.mark.parametrize("status", [429, 503])
-@pytest.mark.quick
+@pytest.mark.essential
 def test_who_asks_for_patience_gets_it_and_nobody_else_has_to_wait(
     status: int, deploy: Callable[..., Deployment], start: Start
 ) -> None:

@@ -25,7 +25,7 @@ def facts(deployment: Deployment, *arguments: str) -> Any:
     return json.loads(deployment.cli(*arguments, "--json").stdout)
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_what_was_sent_refused_or_held_up_is_found(
     deployment: Deployment, sandbox: Sandbox
 ) -> None:

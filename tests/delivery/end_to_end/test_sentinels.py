@@ -64,7 +64,7 @@ class Load:
 
 @pytest.mark.budgeted
 @pytest.mark.parametrize("killed", [True, False], ids=["killed", "paused"])
-@pytest.mark.quick
+@pytest.mark.essential
 def test_workers_go_on_with_the_next_master_and_send_nothing_without_a_claim(
     killed: bool, deploy: Callable[..., Deployment], watched: Watched
 ) -> None:

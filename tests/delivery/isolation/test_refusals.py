@@ -54,7 +54,7 @@ def test_an_outage_counts_on_retries_too_and_stops_urgent_messages(site, outage)
     assert site.consuming("urgent") is Consuming.NOTHING
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_an_urgent_message_passes_a_breaker_that_refusals_opened_and_closes_it(refusing):
     assert refusing.send() == refusing.send("bulk") == "paused"
     assert refusing.consuming("urgent") is Consuming.EVERYTHING

@@ -6,7 +6,7 @@ import pytest
 
 from tests.delivery.results import incidents
 
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 # site     "alone", or with a "standby". "second" also has second tries.
 # lost     at most so many of the watched messages do not arrive

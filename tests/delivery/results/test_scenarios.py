@@ -7,7 +7,7 @@ import pytest
 
 from tests.delivery.results.cases import BEGINS, CASES, HEALTHY, play
 
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 # traffic   a login code each minute, and perhaps a campaign
 # standby   whether there is a second provider

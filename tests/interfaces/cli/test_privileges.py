@@ -22,8 +22,6 @@ from tests.support.cli.running import NOWHERE, Ran
 from tests.support.configs import EMAIL, write
 from tests.support.deployment import ROOT
 
-pytestmark = pytest.mark.costly
-
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 NOTIFY, ADA, SALES = 61001, 61002, 61003
 SUDO = {"SUDO_UID": str(ADA), "SUDO_USER": "ada"}

@@ -23,8 +23,6 @@ from notify.maintenance.doctor.checks import Severity
 from tests.support.providers.push_values import EC_KEY, service_account
 from tests.support.providers.submission import PASSWORD, submission_server
 
-pytestmark = pytest.mark.costly
-
 EMAIL = Path("config/channels/email.toml")
 SMTP = ("smtp", "--set=host=mail.test", "--set=sender=shop@example.com")
 LOGIN = ("--set=username=shop", "--secret=password=password")

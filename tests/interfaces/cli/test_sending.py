@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 PHONE = "+491701234567"
 
 
+@pytest.mark.essential
 def test_one_notification_from_the_shell_to_the_gateway(deployment: Deployment) -> None:
     deployment.environ["NOTIFY_SEND_PRIORITY"] = "urgent"
     sent = deployment.cli("send", "sms", PHONE, "--body", "您好 👋", "--label", "order=7")
@@ -84,6 +85,7 @@ def test_without_a_confirm_the_id_is_named_with_which_it_is_sent_once(
     assert (again.returncode, again.stdout.strip()) == (0, named[2])
 
 
+@pytest.mark.essential
 def test_a_file_is_checked_first_and_sent_twice_is_delivered_once(
     deployment: Deployment, tmp_path: Path
 ) -> None:

@@ -21,6 +21,7 @@ def with_file(text="Hello"):
     return message
 
 
+@pytest.mark.essential
 @pytest.mark.promise
 def test_each_recipient_gets_one_copy_of_an_email_that_is_rebuilt(site):
     id, ada, bob = uuid4().hex, address(), address()

@@ -134,6 +134,7 @@ def test_one_addresss_trouble_stops_nobody_else(site):
     assert [len(site.arrivals(each)) for each in everybody] == [0, 0, 1, 1, 1]
 
 
+@pytest.mark.essential
 @pytest.mark.promise
 def test_a_repeat_adds_no_copy_but_equal_bytes_alone_prove_nothing(site):
     ada, bob, cron = address(), address(), address()

@@ -39,6 +39,7 @@ def test_a_batch_beyond_the_rate_is_completed_by_retries(site):
     eventually(lambda: len(site.sandbox.received("+491701234501")) == 4, "four messages")
 
 
+@pytest.mark.essential
 def test_a_real_callback_is_verified(site):
     with connect(site, "billing") as client:
         id = client.send("sms", NUMBER, body="Paid", labels={"invoice": "7"}).id

@@ -120,7 +120,7 @@ def test_the_reference_librarys_signature_is_accepted(secret):
     assert verify_callback(body.encode(), signed(body), secret).sequence == 3
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_forged_old_or_malformed_callback_is_refused():
     body = json.dumps({"data": EVENT})
     for content, headers in [

@@ -34,7 +34,7 @@ from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 from tests.support.web.api_client import LATER, NEXT_YEAR, NUMBER, TEXT, Application, problem
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.quick]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.essential]
 Applications = dict[str, Application]
 
 EVERYTHING = {"scopes": ["send", "read", "reveal", "suppress"], "priorities": ["normal", "urgent"]}

@@ -14,7 +14,7 @@ from tests.support.deployment import Deployment
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.web.api_client import Application, problem
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.quick]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.essential]
 
 SCOPES = get_args(KeyScope)
 ROUTES = {

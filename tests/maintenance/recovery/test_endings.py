@@ -55,7 +55,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("given", "expected"), CASES.values(), ids=CASES)
-@pytest.mark.quick
+@pytest.mark.essential
 def test_only_a_notification_that_was_certainly_not_sent_is_lost(given, expected):
     record = ended(**given)
     assert (record.state, record.reason) == expected

@@ -1,5 +1,1 @@
 """The image, the Compose file and the Helm chart, on the tools of ``ops/dev/containers``."""
-
-import pytest
-
-pytestmark = pytest.mark.peripheral

@@ -9,8 +9,8 @@ from notify.core.outcomes import Reason
 from notify.maintenance.doctor.checks import ALL_CHECKS, Check
 from notify.operations.runbooks import find_runbook, sections_by_name
 from notify.providers.explanations import explain
-from tests.ops.manual.metrics import metrics
 from tests.support.manual import ALL, INDEX, links
+from tests.support.monitoring.documented_metrics import metrics
 from tests.support.monitoring.promtool import RULES, alerts_of
 
 ALERTS = alerts_of(RULES.read_text(encoding="utf-8"))

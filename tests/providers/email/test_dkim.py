@@ -20,7 +20,7 @@ __all__ = ["signer"]
 
 
 @pytest.mark.parametrize("text", TEXTS)
-@pytest.mark.quick
+@pytest.mark.essential
 def test_what_arrives_verifies(
     sandbox: Sandbox, signer: tuple[DkimSettings, bytes], text: str
 ) -> None:

@@ -21,8 +21,6 @@ from notify.errors import ConfigError, InvalidNotification
 from tests.providers.email.every_python import FRAGMENTS, HEADERS, check_all, file_name
 from tests.support.providers.values import mail, mail_settings, written
 
-pytestmark = pytest.mark.costly
-
 ROOT = Path(__file__).parents[3]
 CONTROLS = [*map(chr, range(32)), *map(chr, range(0x7F, 0xA0)), "\u2028", "\u2029"]
 HOSTILE = st.lists(

@@ -26,8 +26,6 @@ from tests.support.providers.peers import Peer
 from tests.support.providers.values import ADDRESS, failure, kind, mail, mail_settings
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.costly
-
 AUTH = {"EHLO": b"250-peer\r\n250 AUTH PLAIN LOGIN\r\n"}
 
 

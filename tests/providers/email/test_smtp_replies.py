@@ -20,8 +20,6 @@ from notify.providers.email.smtp_replies import (
     refusal,
 )
 
-pytestmark = pytest.mark.costly
-
 BEFORE_CONTENT = [SmtpStage.MAIL, SmtpStage.RCPT, SmtpStage.DATA]
 
 

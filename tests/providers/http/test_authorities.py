@@ -19,8 +19,6 @@ from tests.support.rabbitmq.tls_clients import WAYS, ask
 from tests.support.rabbitmq.tls_clients import connect as celery_connects
 from tests.support.redis.tls_clients import by_sentinels, by_the_beat, by_the_client
 
-pytestmark = pytest.mark.costly
-
 Pair = tuple[Path, Path]
 CONSTRAINTS, USAGE = "basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign,cRLSign"
 AUTHORITIES = {

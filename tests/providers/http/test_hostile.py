@@ -21,8 +21,6 @@ from tests.support.plugins.budgets import check_budget
 from tests.support.providers.peers import Peer, read_request, reading, reset_on_close
 from tests.support.providers.values import failure, hook, kind, sms, sms_settings
 
-pytestmark = pytest.mark.costly
-
 DEADLINE = 0.5
 MEMORY = 4_000_000
 OK = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhello"

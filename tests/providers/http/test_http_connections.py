@@ -27,8 +27,6 @@ from tests.support.providers.peers import (
 )
 from tests.support.providers.values import failure, hook, hook_settings, kind
 
-pytestmark = pytest.mark.costly
-
 CLOSE = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{}"
 
 

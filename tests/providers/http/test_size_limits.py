@@ -15,8 +15,6 @@ from tests.support.configs import WEBHOOK, load
 from tests.support.providers.contracts import NAMES, composer_of, contract, settings_of
 from tests.support.providers.values import hook
 
-pytestmark = pytest.mark.costly
-
 LIMITED = [
     name
     for name in NAMES

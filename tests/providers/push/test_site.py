@@ -47,6 +47,7 @@ def token_of(address):
     return address.partition("#")[0][-40:]
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_notification_reaches_the_device(site, kind):
     notification = push(new_device(kind), **CONTENT)

@@ -65,7 +65,7 @@ SCHEMES = {
 
 
 @pytest.mark.parametrize("name", CHECKS)
-@pytest.mark.quick
+@pytest.mark.essential
 def test_only_the_right_signature_is_accepted(name):
     sign, request = SCHEMES[name]
     (key, right), (_, foreign) = sign(b"1" * 32), sign(b"2" * 32)
@@ -74,7 +74,7 @@ def test_only_the_right_signature_is_accepted(name):
         assert not CHECKS[name](request(wrong), key), wrong
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_only_the_right_token_of_a_receipts_url_is_accepted(settings):
     own, other = (ReceiptScope("sms", "texts", id, "1") for id in "ab")
     right, foreign = (settings.receipts.address(each).token for each in (own, other))

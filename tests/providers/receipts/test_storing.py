@@ -38,7 +38,7 @@ def states(records: RecordStore, id: str = "n-1") -> list[str]:
     return [each.state for each in records.get(id)]
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_early_late_and_doubled_receipts_end_alike(records: RecordStore) -> None:
     for number, order in enumerate(permutations(range(3))):
         id = f"n-{number}"

@@ -207,7 +207,7 @@ def test_a_callback_that_a_worker_had_no_provider_for_is_replayed(site: Deployme
     assert [each["state"] for each in events(site, "early")] == ["sent"]
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_callbacks_wait_for_rabbitmq_and_one_published_twice_arrives_once(
     site: Deployment, tmp_path: Path
 ) -> None:

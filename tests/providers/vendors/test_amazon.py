@@ -47,7 +47,7 @@ def client(service: str, vendor: Vendor):
         "http://127.0.0.1:4566/a%20b/c:d?b=2&a=%C3%A4%20~&a-b=&a=1",
     ],
 )
-@pytest.mark.quick
+@pytest.mark.essential
 def test_the_signature_equals_botocores(service: str, url: str) -> None:
     from botocore.auth import SigV4Auth
     from botocore.awsrequest import AWSRequest

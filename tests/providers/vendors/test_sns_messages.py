@@ -110,7 +110,7 @@ def test_signed_messages_are_read_with_one_fetch_of_the_certificate(sns: Sns) ->
     assert sns.proxy.heard[0].startswith(f"CONNECT {HOST}:443 ".encode())
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_wrong_signature_is_refused(sns: Sns) -> None:
     good = sns.message()
     changes = [{name: good[name] + " "} for name in ("Message", "MessageId", "Timestamp", "Type")]

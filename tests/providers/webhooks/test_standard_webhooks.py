@@ -124,7 +124,7 @@ def test_five_minutes_either_way_are_accepted(age: int) -> None:
     assert check(now=AT + age) == ""
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_signatures_of_other_versions_and_secrets_are_passed_over() -> None:
     other = headers(ID, AT, BODY, [OTHER])["webhook-signature"]
     assert check(signature=f"v1a,xyz {other} {SIGNATURE} v2,{'A' * 44}") == ""

@@ -20,8 +20,6 @@ from tests.support.archive.databases import on_postgresql, on_sqlite
 from tests.support.archive.dead_letters import dead, raw, replayed
 from tests.support.archive.postgres import PostgresServer
 
-pytestmark = pytest.mark.costly
-
 ALL = DeadLetterFilter(limit=None)
 
 

@@ -15,8 +15,6 @@ from notify.stores.archive.letters.browsing import browse, freeze
 from notify.stores.archive.letters.search import COUNTABLE, INDEXES, LABEL, SPANS
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, replayed
 
-pytestmark = pytest.mark.costly
-
 _LETTERS: Final = 150
 _SEARCHES: Final = 60
 _VALUES: Final[dict[str, tuple[Any, ...]]] = {

@@ -26,8 +26,6 @@ from tests.support.archive.records import DAY, sent
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.costly
-
 # With one server connection, each client meets whatever another has left in the session.
 CONFIG = """\
 [databases]

@@ -15,7 +15,7 @@ from notify.stores.ledger import Claimed, Duplicate, Ledger, LedgerEntry, Stale,
 from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.ledger_driver import ID, STEPS, LedgerDriver
 
-pytestmark = [pytest.mark.redis, pytest.mark.quick]
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 generations = st.integers(1, 3)
 attempts = st.integers(1, 4)

@@ -9,7 +9,7 @@ import pytest
 from notify.stores.limits import Denied, Granted, Limits, Sample
 from tests.stores.limits.driver import SMS, LimitsDriver, limited
 
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 
 @pytest.mark.parametrize(

@@ -129,7 +129,7 @@ def test_without_the_setting_each_refusal_names_the_cause(site):
 
 @pytest.mark.broker
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_every_process_works_before_and_after_a_failover(site, managed, sandbox):
     choose_replicas(site)
     key = site.api_key("shop", *SCOPES)

@@ -273,7 +273,7 @@ def test_callers_that_wait_for_one_connection_all_learn_that_the_password_is_wro
 
 
 @pytest.mark.budgeted
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_silent_connection_ends_in_unconfirmed(
     rabbit: Rabbit, proxy: Proxy, publishing: Publishing
 ) -> None:

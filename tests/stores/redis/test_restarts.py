@@ -172,7 +172,7 @@ def assert_claimed(answers, messages):
     ]
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_no_lost_claim_is_granted_again_after_a_power_failure(site, power_failure):
     dead = site.worker()
     early, late, untouched = every_kind(dead), every_kind(dead), every_kind(dead)

@@ -23,7 +23,7 @@ from tests.support.redis.sentinels import PASSWORD, SENTINEL_PASSWORD, Watched
 from tests.support.waiting import eventually
 
 __all__ = ["primary", "start"]
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 TWO = "two Redis servers have one address"
 

@@ -25,7 +25,7 @@ from tests.support.redis.sentinels import PASSWORD, Watched
 from tests.support.redis.tls_clients import by_the_beat
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 
 @pytest.fixture

@@ -23,7 +23,6 @@ pytestmark = [
     pytest.mark.redis,
     pytest.mark.promise,
     pytest.mark.xdist_group("shards"),
-    pytest.mark.costly,
 ]
 
 STATES = ["sending", "waiting", "waiting!", "dead", "unknown!", "sent"]

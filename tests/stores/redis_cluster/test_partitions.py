@@ -279,7 +279,7 @@ def test_a_shard_that_has_lost_its_data_is_noticed(site):
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_an_id_is_known_during_and_after_the_move_of_its_slot(site):
     stores, idle = site.stores(), site.stores()
     stores.ledger.mark()

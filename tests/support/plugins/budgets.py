@@ -1,7 +1,7 @@
 """Upper limits on elapsed time and memory, which only an idle machine can judge.
 
-A test marked ``budgeted`` runs twice: ``ops/test`` checks its behavior, and ``ops/test --latency``
-also enforces its budgets.
+A test marked ``budgeted`` runs twice: ``ops/test --all`` checks its behavior, and
+``ops/test --latency`` also enforces its budgets.
 """
 
 import os

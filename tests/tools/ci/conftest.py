@@ -16,7 +16,10 @@ import json, os, sys
 with open("calls", "a") as file:
     file.write(json.dumps([sys.argv, dict(os.environ)]) + "\\n")
 """
-RECORDED = ("ops/check", "ops/docs", "ops/dev/in-debian", ".venv/bin/pytest")
+RECORDED = (
+    *("ops/check", "ops/demo", "ops/docs"),
+    *("ops/dev/in-debian", "ops/dev/try-up", ".venv/bin/pytest"),
+)
 # These print where they keep what they have built.
 BUILDERS = {
     "ops/setup": "",

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+REST = "(postgres or not essential) and not (drill or repeats_sql)"
 # "first" can end only while "second" runs, and "third" passes only after "first" has ended.
 TIER = """#!/usr/bin/env bash
 source "$(dirname "$0")/stages"
@@ -46,7 +47,7 @@ def test_all_of_highest_runs_on_valkey(scripts) -> None:
 @pytest.mark.parametrize(
     ("stage", "program", "failing"),
     [
-        ("highest", ".venv/bin/pytest", "--leave-out"),
+        ("highest", ".venv/bin/pytest", "--ignore"),
         ("highest", ".venv/bin/pytest", "tests/stores/ledger"),
         ("highest", "ops/dev/valkey", ""),
         ("debian", "ops/dev/in-debian", "--unit"),
@@ -58,12 +59,28 @@ def test_a_stage_fails_if_any_of_its_parts_fails(scripts, stage, program, failin
     assert results(scripts.run(".ci/release", stage))[stage] == "FAILED"
 
 
-def test_debian_runs_the_commands_of_the_readme_and_skips_no_test(scripts) -> None:
-    scripts.run(".ci/release", "debian")
-    assert [(" ".join(call.arguments), call.environ["CI"]) for call in scripts.calls()] == [
-        ("--clean --user 13 ops/test --unit", "true"),
-        ("--clean 13 sh -c ops/demo && ops/test", "true"),
+@pytest.mark.parametrize("failing", [None, "ops/dev/try-up", "ops/demo", ".venv/bin/pytest"])
+def test_debian_runs_the_commands_of_the_readme_and_skips_no_test(scripts, failing) -> None:
+    in_place = 'while [ "$1" != 13 ]; do place="$place $1"; shift; done; shift; PLACE=$place "$@"'
+    scripts.write("ops/dev/in-debian", f"#!/bin/sh\n{in_place}\n")
+    if failing:
+        scripts.write(failing, f"{(scripts.root / failing).read_text()}sys.exit(1)\n")
+    result = results(scripts.run(".ci/release", "debian"))["debian"]
+    assert result == ("FAILED" if failing else "passed")
+    calls = scripts.calls()
+    assert [(each.environ["PLACE"], each.program, each.arguments[-1:]) for each in calls] == [
+        (" --clean --user", ".venv/bin/pytest", ["--unit"]),
+        (" --clean", "ops/dev/try-up", []),
+        (" --clean", "ops/demo", []),
+        (" --clean", ".venv/bin/pytest", ["--essential"]),
+        (" --clean", ".venv/bin/pytest", [REST]),
     ]
+    assert {each.environ["CI"] for each in calls} == {"true"}
+
+
+def test_every_commit_runs_plain_ops_test_and_then_the_rest(scripts) -> None:
+    scripts.run(".ci/run")
+    assert [each.arguments[-1] for each in scripts.calls()[-2:]] == ["--essential", REST]
 
 
 @pytest.mark.parametrize("name", ["debain", "", "*", "@", "lowest highest", "--help"])
@@ -76,9 +93,9 @@ def test_an_unknown_name_is_refused_before_anything_runs(scripts, name: str) -> 
 
 def test_a_variable_names_the_virtual_environment(scripts) -> None:
     (scripts.root / ".venv").rename(scripts.root / "other")
-    assert scripts.run("ops/test", "--quick", NOTIFY_TEST_VENV="other").returncode == 0
+    assert scripts.run("ops/test", NOTIFY_TEST_VENV="other").returncode == 0
     (call,) = scripts.calls()
     assert call.program.endswith("other/bin/pytest")
-    done = scripts.run("ops/test", "--quick", NOTIFY_TEST_VENV="missing")
+    done = scripts.run("ops/test", NOTIFY_TEST_VENV="missing")
     assert done.returncode == 2
     assert "NOTIFY_TEST_VENV" in done.stderr

@@ -52,9 +52,30 @@ def calls_of(tmp_path):
     ],
 )
 def test_the_number_of_processes_follows_cores_and_memory(calls_of, machine, tests, drills, unit):
-    expected = {"-q": tests, "--quick": tests, "--drills": drills, "--unit": unit}
+    expected = {"-q": tests, "--all": tests, "--drills": drills, "--unit": unit}
     for option, processes in expected.items():
         assert calls_of(option, **machine)[-1].startswith(f"pytest -n {processes} "), option
+
+
+@pytest.mark.parametrize("line", ["", "-x -n 2", "--costs=tests/costs.jsonl", "--durations 5"])
+def test_by_default_it_runs_the_essential_tests_and_installs_only_their_servers(calls_of, line):
+    setup, run = calls_of(*line.split())
+    assert setup == "setup"
+    assert run.endswith(f"--essential {line}".strip())
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("--all", "-x --all", "--cluster", "-m promise", "-k same_id", "-xk same_id"),
+        *("tests", "./tests/worker/", "/checkout/tests/core/test_policy.py::test_one"),
+    ],
+)
+def test_a_selection_is_made_from_the_whole_suite(calls_of, line):
+    *setups, run = calls_of(*line.split(), HAS_PROGRAMS="yes")
+    assert setups[-2:] == ["setup --tests", "setup --node"]
+    assert "-m not (drill or repeats_sql)" in run
+    assert {"--essential", "--all"}.isdisjoint(run.split())
 
 
 def test_one_file_of_unit_tests_needs_no_other_process(calls_of):
@@ -68,7 +89,8 @@ def test_one_file_of_unit_tests_needs_no_other_process(calls_of):
         (["--unit"], {}, False),
         (["tests/core"], {}, False),
         (["tests/core"], {"PYTEST_SAYS": "ERROR: test_a is not a unit test"}, True),
-        ([], {}, True),
+        (["--all"], {}, True),
+        ([], {}, False),
     ],
 )
 def test_unit_tests_install_no_system_package(calls_of, arguments, variables, installs):

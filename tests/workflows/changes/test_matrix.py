@@ -259,7 +259,7 @@ def last_record(cell):
 
 
 @pytest.mark.parametrize(("change", "place"), APPLYING)
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_change_has_one_result_wherever_the_notification_waits(change, place, matrix):
     cell, rule = matrix[0][change, place], CHANGES[change]
     is_answered = rule.uses == "condition" and place == "between steps"  # with the first step

@@ -38,7 +38,7 @@ def listed(site, customer, state, name="main"):
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_each_endpoint_that_wants_an_event_gets_it_once_with_its_own_secret(site, customer):
     wanting = {"all": [], "star": ["*"], "group": ["invoice.*"], "exact": ["x", "invoice.paid"]}
     others = {"other": ["invoice.sent"], "prefix": ["invoice"], "case": ["Invoice.*"], "off": []}

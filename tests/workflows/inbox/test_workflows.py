@@ -53,6 +53,7 @@ def history_of(site, run):
     return [(each["reason"], each.get("detail")) for each in record.attempts]
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("workflow", "path", "next_channel"),
     [

@@ -124,7 +124,7 @@ def test_a_cron_digest_is_due_in_the_persons_zone(site):
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_items_that_arrive_while_digests_close_are_each_sent_once(site):
     who, workflow = site.someone(), write_digest(site, 'wait = "1s"')
     sent, give_up = [], time.monotonic() + 100

@@ -61,7 +61,7 @@ def duplicates(site, id):
     return sum(line.get("outcome") == "duplicate" for line in lines)
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_worker_that_dies_after_fixing_a_step_loses_nothing_and_sends_nothing_twice(site):
     workflow = site.workflow('steps = [{ send = ["sms"] }]')
     before_publishing, after_publishing, moving = people = [site.someone() for _ in range(3)]

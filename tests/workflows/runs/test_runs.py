@@ -140,7 +140,7 @@ def test_quiet_hours_hold_the_steps_but_neither_always_nor_urgent(site):
     assert len(site.accepted(who.email)) == 1
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_person_who_opted_out_is_skipped_without_a_dead_letter(site):
     who = site.someone()
     site.people.set_preferences(who.id, {"news": {"sms": False, "email": False}})
@@ -264,7 +264,7 @@ def test_cancelling_a_run_stops_its_later_steps_and_its_unsent_messages(site, st
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_an_sms_that_is_still_retried_is_never_sent_after_the_email(site):
     who = site.someone()
     site.sandbox.script(who.sms, then=Answer(status=429, retry_after="1"))

@@ -166,6 +166,7 @@ def until_result(site, run, result):
     eventually(has_result, f"{run} is {result}", 60)
 
 
+@pytest.mark.essential
 @pytest.mark.budgeted
 def test_a_failed_receipt_is_followed_by_an_sms(site, people):
     runs = {who: who.run() for who in people}

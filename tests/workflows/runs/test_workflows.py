@@ -15,7 +15,7 @@ from tests.support.deployment import ROOT
 from tests.support.link_settings import links_environ
 from tests.support.workflows.people_site import sms_then_email, write_workflow
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.heavy
 
 SMS = 'steps = [{ send = ["sms"] }]'
 READ = 'steps = [{ send = ["sms"], until = "read", wait = "1m" }, { send = ["email"] }]'

@@ -38,7 +38,7 @@ def times(answer):
 
 
 @pytest.mark.promise
-@pytest.mark.quick
+@pytest.mark.essential
 def test_a_repeat_on_any_day_sends_no_step_twice_and_moves_none(site, stepped, id):
     ada, name = site.someone(), write_sequence(site.config, *STEPS)
     first = stepped.start(id, name, ada)

@@ -27,7 +27,7 @@ def texts(site, who):
     return [each.body for each in site.accepted(who.sms)]
 
 
-@pytest.mark.quick
+@pytest.mark.essential
 def test_each_person_gets_one_run_with_their_own_settings(site, topic):
     both, german, muted, author, listed = (site.someone() for _ in range(5))
     site.people.update(german.id, language="de")

@@ -15,7 +15,7 @@ import pytest
 
 from tests.support.intake.table_files import saved, workbook
 
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 ADA, BO, LANDLINE, MOBILE = (
     "ada@example.com",

@@ -15,7 +15,7 @@ from tests.stores.directory.people.values import EMAIL, NUMBER, PHONE
 from tests.support.directory.erasing import record
 from tests.support.directory.unindexed_people import write_as_earlier_release
 
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 URL, OTHER = "https://example.com/team", "bo@example.com"
 

@@ -32,7 +32,7 @@ from tests.support.directory.store_contents import everything
 from tests.support.directory.unindexed_people import write_as_earlier_release
 
 __all__ = ["people", "stores"]
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 URL = "https://example.com/team"
 

@@ -31,7 +31,7 @@ from tests.support.directory.store_contents import everything
 __all__ = ["people", "stores"]
 
 
-pytestmark = [pytest.mark.redis, pytest.mark.costly]
+pytestmark = pytest.mark.redis
 
 FORMER, INLINE = "lovelace@example.org", "countess@example.net"
 SECRETS = [NUMBER, EMAIL, DEVICE, FORMER, INLINE, "ada-42", "Europe/London", "secret"]

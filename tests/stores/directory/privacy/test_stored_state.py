@@ -13,7 +13,7 @@ from tests.support.directory.store_contents import contents
 from tests.support.release_data import given, load
 from tests.support.stored_state import FORMS, name_for, row_for
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.costly]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 RELEASE = "bf9d42e9"
 

@@ -1,16 +1,17 @@
-"""``ops/test --quick`` has a test of every guarantee, scope and signature."""
+"""Plain ``ops/test`` has a test of every guarantee, entrance, channel, scope and signature."""
 
+import ast
 import re
-import shlex
-from importlib import import_module
 from pathlib import Path
 
 import pytest
 
+from notify.core.channels import CHANNELS
 from tests.support.forking import run_python
 from tests.support.manual import guarantees
+from tests.support.plugins.selecting import markers_around
+from tests.support.source_code import ROOT
 
-ROOT = Path(__file__).parents[2]
 GUARANTEES = {
     "When a send call returns": ("stores/rabbitmq/test_publish", "a_silent_connection_ends"),
     "No confirmed notification": ("delivery/end_to_end/test_bad_days", "a_worker_killed_in_mid"),
@@ -42,6 +43,27 @@ GUARANTEES = {
     "A worker that cannot send": ("delivery/end_to_end/test_liveness", "a_worker_whose_probes"),
 }
 """The first words of each guarantee, with a test's file and the first words of its name."""
+ENTRANCES = {
+    "HTTP": ("interfaces/web/test_api", "a_text_is_found_by_its_recipient"),
+    "SMTP": ("interfaces/finished_email/test_smtp", "a_repeat_adds_no_copy"),
+    "a finished email over HTTP": ("interfaces/finished_email/test_route", "each_recipient_gets"),
+    "Client": ("delivery/end_to_end/test_delivery", "every_channel_delivers"),
+    "the light client": ("interfaces/light_client/test_client", "a_real_callback"),
+    "the command": ("interfaces/cli/test_sending", "one_notification_from_the_shell"),
+    "a file": ("interfaces/cli/test_sending", "a_file_is_checked_first"),
+    "a schedule": ("schedules/test_beats", "each_planned_instant"),
+    "AMQP": ("worker/test_publishers", "what_only_notify_may_say"),
+    "all of them alike": ("intake/test_ways_in", "each_way_in_publishes"),
+}
+BY_CHANNEL = {
+    "sms": ("delivery/end_to_end/test_delivery", "every_channel_delivers"),
+    "email": ("delivery/end_to_end/test_delivery", "every_channel_delivers"),
+    "webhook": ("delivery/end_to_end/test_delivery", "every_channel_delivers"),
+    "whatsapp": ("workflows/runs/test_whatsapp_first", "a_failed_receipt_is_followed"),
+    "push": ("providers/push/test_site", "a_notification_reaches_the_device"),
+    "inbox": ("workflows/inbox/test_workflows", "a_read_item_ends_the_run"),
+    "person": ("workflows/runs/test_runs", "an_sms_that_is_still_retried"),
+}
 OTHERS = {
     "the ledger's state machine": ("stores/ledger/test_sequences", "any_sequence"),
     "changes during a wait": ("workflows/changes/test_matrix", "a_change_has_one_result"),
@@ -56,58 +78,72 @@ OTHERS = {
     "webhooks": ("providers/webhooks/test_standard_webhooks", "signatures_of_other"),
     "links": ("config/test_link_tokens", "a_changed_token"),
     "callbacks": ("interfaces/light_client/test_without_notify", "a_forged_old"),
-    "the reference": ("ops/manual/test_reference", "the_pages_are_up_to_date"),
 }
+NAMED = GUARANTEES | ENTRANCES | BY_CHANNEL | OTHERS
 SAMPLES = {
     "test_single.py": """
-def test_cheap(): ...
-@pytest.mark.slow
-def test_slow(): ...
-def test_server(postgres): ...
-@pytest.mark.hypothesis
-def test_generated(): ...
-@pytest.mark.quick
+def test_unmarked(): ...
+@pytest.mark.essential
 @pytest.mark.parametrize("kind", ["sqlite", "postgresql", "django-postgresql"])
 def test_archive(kind): ...
 """,
     "test_whole_file.py": """
 pytestmark = [pytest.mark.redis, pytest.mark.broker]
 def test_worker(): ...
-@pytest.mark.quick
+@pytest.mark.essential
+@pytest.mark.slow
 def test_guarantee(): ...
 """,
-    "test_not_imported.py": "pytestmark = pytest.mark.costly\nraise ImportError",
-    "tool/__init__.py": "pytestmark = pytest.mark.peripheral",
-    "tool/test_not_imported.py": "raise ImportError",
-    "tool/test_tool.py": "def test_tool(): ...\n@pytest.mark.quick\ndef test_tool_guarantee(): ...",
+    "pure/__init__.py": "pytestmark = pytest.mark.unit",
+    "pure/test_mixed.py": """
+def test_fast(): ...
+@pytest.mark.heavy
+def test_heavy(): ...
+""",
+    "ledger/__init__.py": "pytestmark = pytest.mark.essential",
+    "ledger/test_ledger.py": "def test_in_folder(): ...\ndef test_server(postgres): ...",
 }
 
 
-def test_every_guarantee_names_a_test():
+def test_every_guarantee_and_channel_names_a_test():
     starts = [next(filter(each.startswith, GUARANTEES), each) for each in guarantees()]
     assert starts == [*GUARANTEES]
+    assert BY_CHANNEL.keys() == {*CHANNELS}
 
 
-@pytest.mark.heavy
-@pytest.mark.parametrize("subject", GUARANTEES | OTHERS)
-def test_the_test_is_marked_quick(subject):
-    path, start = (GUARANTEES | OTHERS)[subject]
-    module = import_module(f"tests.{path.replace('/', '.')}")
-    (test,) = (value for name, value in vars(module).items() if name.startswith(f"test_{start}"))
-    marks = [getattr(each, "pytestmark", []) for each in (module, test)]
-    assert "quick" in {m.name for own in marks for m in (own if isinstance(own, list) else [own])}
-    assert "mark.quick" in Path(module.__file__).read_text(), "--leave-out may skip its file"
+@pytest.mark.parametrize("subject", NAMED)
+def test_the_test_is_marked_essential(subject):
+    name, start = NAMED[subject]
+    file = ROOT / "tests" / f"{name}.py"
+    (test,) = (
+        node
+        for node in ast.parse(file.read_bytes()).body
+        if isinstance(node, ast.FunctionDef) and node.name.startswith(f"test_{start}")
+    )
+    is_marked = "pytest.mark.essential" in map(ast.unparse, test.decorator_list)
+    assert is_marked or "essential" in markers_around(file, ROOT)
 
 
-@pytest.mark.heavy
-def test_the_quick_run_selects_by_markers(tmp_path):
-    for name, text in SAMPLES.items():
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).write_text(f"import pytest\n{text}\n")
-    quick = re.search(r"(?m)^quick=\((.*)\)$", (ROOT / "ops/test").read_text())[1]
+def selected(folder: Path, files: dict[str, str], *options: str) -> list[str]:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(exist_ok=True)
+        (folder / name).write_text(f"import pytest\n{text}\n")
     plugins = "--disable-plugin-autoload", "-p", "tests.support.plugins.selecting"
-    options = "--collect-only", "-q", f"--rootdir={tmp_path}", *shlex.split(quick)
-    done = run_python("-m", "pytest", *plugins, *options, str(tmp_path))
+    arguments = *plugins, "--collect-only", "-q", f"--rootdir={folder}", *options, str(folder)
+    done = run_python("-m", "pytest", *arguments)
     assert done.returncode == 0, done.stdout + done.stderr
-    selected = re.findall(r"(?m)::test_(.*)$", done.stdout)
-    assert sorted(selected) == ["archive[sqlite]", "cheap", "guarantee", "tool_guarantee"]
+    return sorted(re.findall(r"(?m)::test_(.*)$", done.stdout))
+
+
+@pytest.mark.heavy
+def test_it_selects_by_markers_and_imports_no_other_file(tmp_path):
+    files = SAMPLES | {"test_not_imported.py": "raise ImportError"}
+    wanted = ["archive[sqlite]", "fast", "guarantee", "in_folder"]
+    assert selected(tmp_path, files, "--essential") == wanted
+
+
+@pytest.mark.heavy
+def test_ci_runs_each_of_the_other_tests_once(tmp_path):
+    rest = re.search(r'(?m)^rest="(.*)"$', (ROOT / ".ci/run").read_text())[1]
+    both = selected(tmp_path, SAMPLES, "--essential") + selected(tmp_path, SAMPLES, "-m", rest)
+    assert sorted(both) == selected(tmp_path, SAMPLES)

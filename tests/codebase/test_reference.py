@@ -13,10 +13,8 @@ from notify.cli.main import cli
 from notify.config.reference import reference
 from notify.core.lifecycle.record import State
 from notify.core.outcomes import Reason
-from tests.ops.manual.metrics import metrics
 from tests.support.manual import MANUAL, REFERENCE
-
-pytestmark = [pytest.mark.unit, pytest.mark.quick]
+from tests.support.monitoring.documented_metrics import metrics
 
 PAGES = {
     str(path.relative_to(REFERENCE)): path.read_text(encoding="utf-8")

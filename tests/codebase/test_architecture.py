@@ -30,7 +30,7 @@ BESIDE = ("notify.local.servers", "notify.testing.sandbox")
 OWNERS = {
     "aiosmtpd": {"testing", "web"},
     "alembic": {"stores.archive"},
-    "amqp": {"stores.broker", "worker"},
+    "amqp": {"stores.broker"},
     "babel": {"config", "templates"},
     "botocore": {"providers"},
     "celery": {"stores.broker", "worker", "schedules"},

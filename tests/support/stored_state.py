@@ -126,7 +126,7 @@ _DERIVED = [
     ("beat::", r"\.\. '(failures)'", "schedules/"),
     ("beat:", r'"(:[a-z0-9-]+)"', "stores/ledger/old_schedule_keys.py"),
     ("beat:", r'"(:[a-z-]+)"', "maintenance/upgrade/schedules.py"),
-    ("consent", r"state \.\. '(:[a-z]+)'", "stores/directory/"),
+    ("consent", r"state \.\. '(:[a-z]+)'", "stores/losses/"),
     ("erasure:", r"\{self\._own\}([a-z]+)", "stores/directory/erasures.py"),
     ("", r'(?m)^[A-Z_]+: Final = "([a-z-]+):"$', "core/directory/changes.py"),
     ("test:", r"\{(?:self\._)?prefix\}:(note|probe)\b", "stores/ledger/admissions.py"),

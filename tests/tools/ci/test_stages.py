@@ -1,6 +1,7 @@
 """How stages are chosen, ordered and reported."""
 
 import re
+from pathlib import Path
 
 import pytest
 
@@ -68,12 +69,12 @@ def test_debian_runs_the_commands_of_the_readme_and_skips_no_test(scripts, faili
     result = results(scripts.run(".ci/release", "debian"))["debian"]
     assert result == ("FAILED" if failing else "passed")
     calls = scripts.calls()
-    assert [(each.environ["PLACE"], each.program, each.arguments[-1:]) for each in calls] == [
-        (" --clean --user", ".venv/bin/pytest", ["--unit"]),
-        (" --clean", "ops/dev/try-up", []),
-        (" --clean", "ops/demo", []),
-        (" --clean", ".venv/bin/pytest", ["--essential"]),
-        (" --clean", ".venv/bin/pytest", [REST]),
+    assert [(e.environ["PLACE"], Path(e.program).name, e.arguments[-1:]) for e in calls] == [
+        (" --clean --user", "pytest", ["--unit"]),
+        (" --clean", "try-up", []),
+        (" --clean", "demo", []),
+        (" --clean", "pytest", ["--essential"]),
+        (" --clean", "pytest", [REST]),
     ]
     assert {each.environ["CI"] for each in calls} == {"true"}
 

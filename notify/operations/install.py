@@ -1,4 +1,4 @@
-"""Steps for ops/install and ops/apply-secrets: ``python -m notify.operations.install STEP``.
+"""Steps for the installer's scripts: ``python -m notify.operations.install STEP``.
 
 The previous release's scripts run these steps too, so their names and arguments stay as they are.
 """

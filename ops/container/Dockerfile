@@ -25,7 +25,7 @@ RUN python3 -m venv /opt/notify && \
     /opt/notify/bin/python -m compileall -q -j 0 -x 'phonenumbers/(geo|carrier)data' /opt/notify/lib
 COPY . .
 RUN chmod -R a+rX . && \
-    bash -c 'here=$PWD/ops && source ops/installing && backend_lock' >backend.lock && \
+    bash -c 'here=$PWD/ops && source ops/installer/installing && backend_lock' >backend.lock && \
     /opt/notify/bin/pip install --no-deps --require-hashes --only-binary :all: --target backend -r backend.lock && \
     PYTHONPATH=backend /opt/notify/bin/python -m hatchling build -t wheel -d dist && \
     /opt/notify/bin/pip install --no-index --no-deps dist/*.whl && \

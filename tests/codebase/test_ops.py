@@ -37,8 +37,9 @@ def test_the_shipped_policies_are_those_that_are_set(
 
 @pytest.mark.parametrize("unit", UNITS, ids=lambda path: path.name)
 def test_every_unit_starts_a_command_that_exists(unit: Path) -> None:
-    if script := re.search(r"^ExecStart=\S+/share/(\S+)", unit.read_text(), re.MULTILINE):
-        assert (ROOT / script[1]).stat().st_mode & 0o111
+    if script := re.search(r"^ExecStart=\S+/share/ops/(\S+)", unit.read_text(), re.MULTILINE):
+        (source,) = (*ROOT.glob(f"ops/{script[1]}"), *ROOT.glob(f"ops/installer/{script[1]}"))
+        assert source.stat().st_mode & 0o111
         return
     (command,) = re.findall(r"^ExecStart=\S+/notify (\S+)", unit.read_text(), re.MULTILINE)
     assert command in cli.commands
@@ -60,7 +61,7 @@ def test_there_is_a_unit_for_each_process() -> None:
 
 @pytest.mark.needs_program
 def test_a_checkout_on_windows_has_the_same_bytes(tmp_path: Path) -> None:
-    names = [".gitattributes", "ops/installing", "ops/container/generate-secrets"]
+    names = [".gitattributes", "ops/installer/installing", "ops/container/generate-secrets"]
     names.append("tests/compat/releases/f73721ff/files/late-bounce.eml")
     subprocess.run(["cp", "--parents", *names, tmp_path], cwd=ROOT, check=True)
     for line in ("init", "add .", "checkout-index --all --prefix=windows/"):

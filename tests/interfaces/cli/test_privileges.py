@@ -1,4 +1,4 @@
-"""``ops/notify-command`` with real accounts: whose permissions open the files that it is given.
+"""``notify-command`` with real accounts: whose permissions open the files that it is given.
 
 The accounts and the installation exist only in a mount namespace of each command.
 """
@@ -71,7 +71,7 @@ def host() -> Iterator[Path]:
             "PYTHONPATH": f"{host}/config",
         }
         (host / "default").write_text("".join(f"{k}={v}\n" for k, v in defaults.items()))
-        command = (ROOT / "ops/notify-command").read_text()
+        command = (ROOT / "ops/installer/notify-command").read_text()
         command = command.replace("/opt/notify/current/bin", str(Path(sys.executable).parent))
         (host / "command").write_text(command.replace("/etc/default/notify", f"{host}/default"))
         yield host

@@ -304,7 +304,7 @@ def test_the_way_back_always_leads_to_a_version_that_worked(
 
 
 _WAY_BACK = """
-source ops/installing
+source ops/installer/installing
 prefix=$1
 for each in "9.0.0 13" "$2 $3"; do
     folder=$prefix/${each% *}/lib/python3.11/site-packages/notify/archive/migrations

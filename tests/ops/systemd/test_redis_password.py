@@ -1,4 +1,4 @@
-"""ops/redis-password: a Redis that nothing but Notify uses gets a password, and no other does."""
+"""redis-password: a Redis that nothing but Notify uses gets a password, and no other does."""
 
 import getpass
 import shutil
@@ -59,7 +59,7 @@ class Bare:
     def run(self, *options: str) -> subprocess.CompletedProcess[str]:
         own = ["--port", str(self.port), "--secrets", str(self.directory / "secrets")]
         return subprocess.run(
-            ["ops/redis-password", *own, *options],
+            ["ops/installer/redis-password", *own, *options],
             cwd=ROOT,
             capture_output=True,
             text=True,

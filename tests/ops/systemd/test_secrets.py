@@ -81,7 +81,7 @@ def test_a_user_without_a_password_is_refused(tmp_path: Path) -> None:
         load(tmp_path, {"notify.toml": text})
 
 
-# --- ops/select-secrets -------------------------------------------------------------------------
+# --- ops/installer/select-secrets ---------------------------------------------------------------
 
 MAIN = """
 [redis]
@@ -193,7 +193,7 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
     handed.mkdir()
     secret(handed, "of-yesterday", "five")
     subprocess.run(
-        [ROOT / "ops/select-secrets", unit, "--root", str(tmp_path)],
+        [ROOT / "ops/installer/select-secrets", unit, "--root", str(tmp_path)],
         env={"PATH": os.environ["PATH"], "RUNTIME_DIRECTORY": str(handed)},
         check=True,
     )
@@ -204,7 +204,7 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
 
 
 def test_the_api_gets_the_key_of_each_shipped_profile_whose_receipts_are_signed() -> None:
-    (known,) = re.findall(r"local keys='(.*)'", (ROOT / "ops/select-secrets").read_text())
+    (known,) = re.findall(r"local keys='(.*)'", (ROOT / "ops/installer/select-secrets").read_text())
     profiles = "".join(path.read_text() for path in ROOT.glob("notify/providers/profiles/*/*.toml"))
     signing = re.findall(r'(?m)^(?:handshake .*)?secret = "(\w+)"', profiles)
     assert {*signing, "receipts_secret"} == set(known.split("|"))

@@ -230,5 +230,5 @@ def test_what_is_installed_is_what_is_tested_without_what_only_tests_need() -> N
 
 
 def test_what_builds_our_package_is_named_in_full() -> None:
-    (names,) = re.findall(r"/\^\((.*?)\)==/", (ROOT / "ops/installing").read_text())
+    (names,) = re.findall(r"/\^\((.*?)\)==/", (ROOT / "ops/installer/installing").read_text())
     assert set(names.split("|")) == {"hatchling", *needed("hatchling")}

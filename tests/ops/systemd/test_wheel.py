@@ -1,6 +1,7 @@
 """What the wheel brings besides the code."""
 
 import re
+import subprocess
 import zipfile
 from pathlib import Path
 
@@ -16,7 +17,8 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("wheel")
     (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(folder), versions=["standard"])
     with zipfile.ZipFile(wheel) as archive:
-        archive.extractall(folder)
+        for each in archive.infolist():
+            Path(archive.extract(each, folder)).chmod(each.external_attr >> 16 & 0o777)
     return folder / "notify"
 
 
@@ -36,6 +38,19 @@ def test_the_wheel_has_every_file_of(package: Path, source: str, installed: str)
         return {x.relative_to(folder) for x in folder.rglob("*") if "__pycache__" not in x.parts}
 
     assert files(package / installed) == files(ROOT / source)
+
+
+@pytest.mark.parametrize("name", ["apply-secrets", "notify-command", "select-secrets"])
+def test_a_script_is_where_installed_units_and_earlier_releases_expect_it(package, name) -> None:
+    installed = package / "share/ops" / name
+    assert installed.read_bytes() == (ROOT / "ops/installer" / name).read_bytes()
+    assert installed.stat().st_mode & 0o111
+
+
+@pytest.mark.parametrize("name", ["install", "rollback", "uninstall", "apply-secrets"])
+def test_an_installed_script_finds_its_shared_functions(package: Path, name: str) -> None:
+    usage = subprocess.check_output([package / "share/ops" / name, "--help"], text=True)
+    assert "Notify" in usage
 
 
 def test_every_link_of_an_installed_page_holds(package: Path) -> None:

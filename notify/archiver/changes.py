@@ -128,7 +128,7 @@ class Copier:
     """Compares Redis with the archive, a page at a time, and logs what differs as a change.
 
     It reads all suppressions at its start and once a day, and the recent ones in between. At the
-    same times it adopts all facts, and repairs the lists of tenants and subscriptions.
+    same times it adopts marks and modes, and repairs the lists of tenants and subscriptions.
     """
 
     def __init__(
@@ -178,7 +178,6 @@ class Copier:
         # 0.4 and earlier enabled a provider by deleting its key, which no scan would find.
         yield from map(self._redis.adopt, self._archived(PROVIDER_MODES))
         if everything:
-            yield from self._redis.cancellations()
             yield from self._redis.marks_and_modes()
             yield from self._reindex()
             self._next_all = now + _COPY_ALL_EVERY

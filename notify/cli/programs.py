@@ -66,6 +66,7 @@ def archiver(context: Context) -> None:
     """Store records, receipts and dead letters in the archive, and publish callbacks."""
     from notify.archiver.process import run_archiver
     from notify.core.workflows.sequence_replies import AnsweredStep
+    from notify.maintenance.upgrade.release_0_4 import StepwiseConversion
     from notify.stores import Stores
 
     def restore(stores: Stores, on_page: Callable[[], None]) -> None:
@@ -82,7 +83,9 @@ def archiver(context: Context) -> None:
         with Schedules(stores.settings) as schedules:
             ending.end_by_reply(answered, reply, stores, schedules)
 
-    run_archiver(context.settings, restore, end_sequence)
+    run_archiver(
+        context.settings, restore, end_sequence, lambda stores: StepwiseConversion(stores).step
+    )
 
 
 @click.command()

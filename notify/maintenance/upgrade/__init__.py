@@ -1,6 +1,7 @@
 """Converts what earlier releases have stored. ``notify prepare`` runs its ``steps``.
 
 - ``schedules``, ``schedule_tables``: the schedules of 0.1
+- ``release_0_4``: the cancellations and digests' items of 0.4 and earlier
 - ``interrupted``: parents that 0.6 and earlier stored as unknown
 - ``leftovers``: rows that earlier releases did not erase or mask
 

@@ -1,7 +1,10 @@
 """The order of the conversions."""
 
+import time
+
 from notify.maintenance.upgrade.interrupted import correct_interrupted
 from notify.maintenance.upgrade.leftovers import delete_orphans, mask_stored_names
+from notify.maintenance.upgrade.release_0_4 import StepwiseConversion
 from notify.maintenance.upgrade.schedules import move_schedules
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -17,6 +20,9 @@ def convert_stored_data(stores: Stores) -> None:
     archive.create()
     with Schedules(stores.settings) as schedules:
         move_schedules(schedules)
+    conversion = StepwiseConversion(stores)
+    while conversion.step():
+        time.sleep(archive.write_pause)
     correct_interrupted(archive, stores.settings.archive.keep_sent)
     delete_orphans(archive)
     mask_stored_names(archive)

@@ -89,7 +89,7 @@ end
 """
 
 # KEYS: the cancellations and the change log. ARGV: ``script_arguments``, and the author
-_PRELUDE: Final = (
+PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + FACT_FUNCTIONS
     + CANCELLATION_FUNCTIONS
@@ -111,7 +111,7 @@ end
 # Further arguments: the entries that the caller expects under the selector and under its hash. If
 # Redis has others, nothing is stored, and it returns its time in microseconds and those two.
 CANCEL: Final = Script(
-    _PRELUDE
+    PRELUDE
     + """
 local own, restored = unpack(redis.call('HMGET', cancelled, selector, hashed))
 if (own or '') ~= ARGV[8] or (restored or '') ~= ARGV[9] then
@@ -129,7 +129,7 @@ end
 
 # A further argument: 1 if the JSON is a part that stays in force
 LIFT: Final = Script(
-    _PRELUDE
+    PRELUDE
     + """
 local lifted = string.format('%.0f', now * 1000 + math.floor(time[2] / 1000))
 log_fact(log, key, 'lifted', by, {lifted = lifted, kept_until = kept_until})
@@ -142,7 +142,7 @@ return 1
 # Moves a cancellation to its hashed selector, as a restore does. Returns 0 if it has changed since
 # it was read.
 CONCEAL: Final = Script(
-    _PRELUDE
+    PRELUDE
     + """
 if redis.call('HGET', cancelled, selector) ~= json then return 0 end
 -- If 0.4 or earlier has stored it, it may lack its subject, or a later one may be restored.
@@ -157,18 +157,5 @@ end
 redis.call('HDEL', cancelled, selector)
 redis.call('HDEL', key, 'selector')
 return 1
-"""
-)
-
-# Writes the subject of what 0.4 or earlier has cancelled. The archiver's copier then logs it.
-ADOPT: Final = Script(
-    _PRELUDE
-    + """
-if redis.call('HGET', cancelled, selector) ~= json then return end
--- An archiver of 0.4 or earlier may have restored a later one. The times are in UTC.
-local known, own = unpack(redis.call('HMGET', key, 'entry', 'selector'))
-if known and not own and cjson.decode(known).before > cjson.decode(json).before then return end
-write_fact(key, {entry = entry, kept_until = kept_until, selector = selector})
-redis.call('HDEL', cancelled, hashed)
 """
 )

@@ -5,8 +5,8 @@ without expiry. So each fact is also a subject of its own, whose field
 ``kept_until`` has its expiry in epoch seconds. A restored subject has no expiry until ``sync`` has
 applied it to the key that workers read.
 
-0.4 and earlier stored only that key. The archiver *adopts* it: it writes the subject, which its
-copier then logs.
+0.4 and earlier stored only that key. The archiver *adopts* such a mark or mode: it writes the
+subject, which its copier then logs. The package ``upgrade`` logs such a cancellation.
 """
 
 from typing import Final

@@ -12,10 +12,8 @@ import json
 import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import filterfalse
 from typing import Any, Final
 
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
@@ -39,12 +37,7 @@ from notify.core.storage.archive_meta import IDENTITY, LAST_RECORD
 from notify.core.time.times import micros
 from notify.stores.directory.addresses import AddressIndex
 from notify.stores.directory.cancellations import (
-    ADOPT,
     CANCELLATION_FUNCTIONS,
-    cancellation_subject,
-    cancelled_key,
-    is_hashed,
-    script_arguments,
 )
 from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 from notify.stores.directory.erasures import MARK_FUNCTIONS
@@ -199,24 +192,8 @@ class ChangeSync:
             first, last = page[0][1], page[-1][1]
             lowest = f"{'(' if first == last else ''}{last:.0f}"
 
-    def cancellations(self) -> Iterator[list[str]]:
-        """Yields pages of the subjects of the cancellations in force, and writes missing ones."""
-        client: Any = self._redis.client
-        cursor, key = None, cancelled_key(self._prefix)
-        while cursor != 0:
-            with translated(client):
-                cursor, page = client.hscan(key, cursor or 0, count=PAGE)
-            adopted: dict[str, Command[Any]] = {}
-            for selector in filterfalse(is_hashed, page):
-                with suppress(KeyError, TypeError, ValueError):  # damage must not end the archiver
-                    arguments = script_arguments(selector, page[selector])
-                    adopted[cancellation_subject(selector)] = ADOPT.command([key], arguments)
-            if adopted:
-                self._redis.execute(*adopted.values())
-                yield [*adopted]
-
     def marks_and_modes(self) -> Iterator[list[str]]:
-        """Like ``cancellations``, for erasure marks and providers' modes.
+        """Yields pages of the subjects of erasure marks and providers' modes. Writes missing ones.
 
         It scans the whole database.
         """

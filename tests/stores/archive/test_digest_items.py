@@ -12,6 +12,7 @@ from sqlalchemy import Engine, event, update
 from notify.core.deadletter import DeadLetter
 from notify.core.family import left_out_notes
 from notify.core.lifecycle.record import NotificationRecord, State
+from notify.maintenance.upgrade.release_0_4 import link_digest_items
 from notify.stores.archive import DeadLetterStore
 from notify.stores.archive.records import RecordStore, descendants
 from notify.stores.archive.records.digest_items import digests_of, digests_of_broadcast, items_of
@@ -74,13 +75,13 @@ def test_an_item_follows_splits_in_any_order_and_goes_with_its_record(records: R
 def test_what_an_earlier_release_has_written_is_linked_later(records: RecordStore) -> None:
     withdrawn = record("b", {}, ("withdrawn", "", "e"), state=State.CANCELLED)
     records.add([record("a", OF_NEWS, ("digest", "", "d")), withdrawn, record("no-item", {})])
-    assert not records.link_digest_items()
+    assert not link_digest_items(records)
     with records.writing() as connection:
         connection.execute(update(NOTIFICATIONS).values(digest=None, digest_broadcast=None))
 
-    assert records.link_digest_items()
+    assert link_digest_items(records)
 
-    assert not records.link_digest_items()
+    assert not link_digest_items(records)
     assert digests_of_broadcast(records, "news") == ["d"]
     assert items_of(records, "e") == [withdrawn]
 

@@ -2,7 +2,7 @@
 
 The link is a few columns of the item's record, so it is purged, erased and copied with that record.
 They are derived from the histories of the item and the digest, whichever is written last. 0.4 and
-earlier left them empty, and ``link_remaining`` fills them.
+earlier left them empty, and the package ``upgrade`` fills them.
 
 Functions raise ``StoreUnavailable``.
 """
@@ -47,9 +47,8 @@ def items_of(archive: Database, digest: str, limit: int | None = None) -> list[N
 
 
 def _unlinked_items(connection: Connection, digest: str) -> list[NotificationRecord]:
-    """Returns the digest's items that ``link_remaining`` has not reached, from its person's
-    runs."""
-    if connection.execute(_select_unlinked(1)).first() is None:
+    """Returns the digest's items that have no link yet, from its person's runs."""
+    if connection.execute(select_unlinked(1)).first() is None:
         return []
     person = connection.scalar(select(_RECORDS.recipient_key).where(_RECORDS.id == clean(digest)))
     query = select(NOTIFICATIONS).where(_RECORDS.recipient_key == (person or ""), UNLINKED)
@@ -117,24 +116,16 @@ def link_written(connection: Connection, records: Iterable[NotificationRecord]) 
                 raise NeedsAllPartitions
             ids.update(map(clean, items))
     if ids:
-        _link(connection, select(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids)))
+        link_items(connection, select(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids)))
 
 
-def any_unlinked(archive: Database) -> bool:
-    with archive.reading() as connection:
-        return connection.execute(_select_unlinked(1)).first() is not None
-
-
-def link_remaining(connection: Connection) -> None:
-    """Links a page of the items that 0.4 or earlier has stored. The caller has the lock."""
-    _link(connection, _select_unlinked(_PAGE))
-
-
-def _select_unlinked(limit: int) -> Select[Any]:
+def select_unlinked(limit: int) -> Select[Any]:
+    """Selects the newest items that 0.4 or earlier has stored without a link."""
     return select(NOTIFICATIONS).where(UNLINKED).order_by(_RECORDS.changed_at.desc()).limit(limit)
 
 
-def _link(connection: Connection, query: Select[Any]) -> None:
+def link_items(connection: Connection, query: Select[Any]) -> None:
+    """Writes the links of the selected records. The caller has locked them."""
     items = {row.seq: record_from_row(row) for row in connection.execute(query) if row.latest}
     digests = {seq: joined_digest(item.id, item.attempts) or "" for seq, item in items.items()}
     rows = []

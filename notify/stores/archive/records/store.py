@@ -17,7 +17,7 @@ from notify.stores.archive.callbacks import OUTBOXES
 from notify.stores.archive.columns import clean
 from notify.stores.archive.database import Database, among
 from notify.stores.archive.receipts import DueReceipt, Stray, other_senders, receipt_from_row
-from notify.stores.archive.records import digest_items, second_tries, sums
+from notify.stores.archive.records import second_tries, sums
 from notify.stores.archive.records.purging import purge_records
 from notify.stores.archive.records.results import note_changed_runs
 from notify.stores.archive.records.rows import record_from_row
@@ -68,14 +68,6 @@ class RecordStore(Database):
                 return new
         with self.writing() as connection:
             return new + save_receipts(connection, receipts, self.subscriptions, self.sharing)
-
-    def link_digest_items(self) -> bool:
-        """Links some items that 0.4 or earlier has stored; returns whether there were any."""
-        if found := digest_items.any_unlinked(self):
-            with self.writing() as connection:
-                lock_records(connection)
-                digest_items.link_remaining(connection)
-        return found
 
     def awaiting_second_tries(self, after: str, limit: int) -> list[NotificationRecord]:
         """Returns a page of the undelivered records whose second try may follow, by their ids."""

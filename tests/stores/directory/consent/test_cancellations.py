@@ -13,6 +13,7 @@ from notify.config import ArchiveSettings, RedisSettings, load_settings
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.formats.recipients import hash_recipient
+from notify.maintenance.upgrade.release_0_4 import log_cancellations
 from notify.stores import Stores
 from notify.stores.archive.fact_purge import purge_facts
 from notify.stores.archive.schema import CONSENT_CHANGES
@@ -21,6 +22,7 @@ from notify.stores.ledger import Cancellation
 from notify.stores.ledger.claims import ClaimTerms, OnHold
 from tests.support.archive.databases import postgresql_in_release
 from tests.support.deployment import sms
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.redis
 
@@ -89,6 +91,9 @@ def test_a_cancellation_is_restored_before_anything_older_is_sent(site, release)
         site.ledger.cancel(own)
     else:
         site.raw.hset(f"{site.prefix}:cancelled", own.selector, own.to_json())
+    for _ in range(2):  # Neither a repeat nor a logged cancellation adds a change.
+        log_cancellations(site.stores)
+    assert len(site.stores.change_sync.read().changes) == 1
     site.archive()
     site.lose_redis()
     assert isinstance(site.claim(), OnHold)
@@ -103,6 +108,23 @@ def test_a_cancellation_is_restored_before_anything_older_is_sent(site, release)
     site.ledger.lift(own)
     assert not site.covers_letter()
     assert site.ledger.cancellations() == {}
+
+
+@pytest.mark.broker
+@pytest.mark.parametrize("command", ["prepare", "archiver"])
+def test_one_of_0_4_reaches_the_archive_even_if_prepare_is_skipped(deployment, command):
+    own = Cancellation(kind="label", value="sale=spring", before=datetime.now(UTC), by="bo")
+    subject = cancellation_subject(own.selector)
+    with Stores(deployment.settings) as stores:
+        stores.database.create()
+        stores.redis.client.hset(f"{deployment.prefix}:cancelled", own.selector, own.to_json())
+        if command == "prepare":
+            deployment.run("prepare", "--no-queues")
+            ChangeKeeper(stores.change_sync, stores.database, archiver=False).catch_up()
+        else:
+            deployment.archiver()
+        logged = select(CONSENT_CHANGES.c.subject)
+        eventually(lambda: (subject,) in stores.database.query(logged), "it is archived")
 
 
 @pytest.mark.parametrize("lifted", [False, True])

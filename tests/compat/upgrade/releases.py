@@ -34,12 +34,6 @@ _READY = {"archiver": "archiver consuming"}
 class Release:
     checkout: Checkout
 
-    @property
-    def schema(self) -> int:
-        """Read as ops/rollback reads it."""
-        source = (self.checkout.root / "notify/stores/archive/migrations/__init__.py").read_text()
-        return int(re.findall(r"^NEWEST.* = (\d+)", source, re.M)[0])
-
     def start(self, deployment: Deployment, *arguments: str, **variables: str) -> Process:
         """A process that is ready."""
         name = self.checkout.name.replace(" ", "-")

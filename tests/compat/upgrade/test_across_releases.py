@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from notify.stores.archive import DeadLetterStore
+from notify.stores.archive.migrations import NEWEST
 from tests.compat.upgrade.releases import TODAY, Release, feed, logged_errors
 from tests.compat.upgrade.traffic import Traffic
 from tests.support.waiting import eventually
@@ -185,5 +186,5 @@ def test_an_upgrade_a_rollback_and_an_upgrade_refuse_lose_and_double_nothing(sho
         items = shop.call("GET", f"/v1/people/{person}/inbox").json()["items"]
         assert [each["id"] for each in items] == [id]
     with closing(DeadLetterStore(deployment.environ["NOTIFY_ARCHIVE_URL"])) as store:
-        assert store.version() == TODAY.schema
+        assert store.version() == NEWEST
     assert logged_errors(deployment) == []

@@ -306,10 +306,12 @@ def test_the_way_back_always_leads_to_a_version_that_worked(
 _WAY_BACK = """
 source ops/installer/installing
 prefix=$1
-for each in "9.0.0 13" "$2 $3"; do
-    folder=$prefix/${each% *}/lib/python3.11/site-packages/notify/archive/migrations
-    mkdir -p "$folder" && echo "NEWEST: Final = ${each#* }" >"$folder/__init__.py"
-done
+installed() {
+    folder=$prefix/$1/lib/python3.11/site-packages/notify/$2/migrations
+    mkdir -p "$folder" && echo "NEWEST: Final = $3" >"$folder/__init__.py"
+}
+installed 9.0.0 stores/archive 13
+installed "$2" archive "$3"
 ln -s 9.0.0 "$prefix/current"
 check_way_back "$2" "nothing was changed"
 """

@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from hatchling.builders.wheel import WheelBuilder
 
+from notify.stores.archive.migrations import NEWEST
+
 ROOT = Path(__file__).parents[3]
 
 
@@ -51,6 +53,19 @@ def test_a_script_is_where_installed_units_and_earlier_releases_expect_it(packag
 def test_an_installed_script_finds_its_shared_functions(package: Path, name: str) -> None:
     usage = subprocess.check_output([package / "share/ops" / name, "--help"], text=True)
     assert "Notify" in usage
+
+
+def test_the_installer_of_0_10_reads_the_archives_schema(package: Path) -> None:
+    """This is its command. It takes a missing file for schema 0, and then undoes no rollback."""
+    command = "sed", "-n", "s/^NEWEST.* = //p", package / "archive/migrations/__init__.py"
+    assert subprocess.check_output(command, text=True) == f"{NEWEST}\n"
+
+
+@pytest.mark.parametrize(
+    "module", ["cli/backup.py", "cli/installed.py", "operations/clock.py", "operations/install.py"]
+)
+def test_a_module_is_where_the_units_and_scripts_of_0_10_run_it(package: Path, module) -> None:
+    assert '__name__ == "__main__"' in (package / module).read_text()
 
 
 def test_every_link_of_an_installed_page_holds(package: Path) -> None:

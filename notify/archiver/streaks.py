@@ -23,7 +23,7 @@ from notify.stores.archive.records.settled import (
     with_interim_receipts,
     with_unwanted_receipts,
 )
-from notify.stores.limits import Limits, ProviderAccount
+from notify.stores.limits import Limits, ProviderRef
 from notify.stores.limits.evidence import RECEIPT_WITHIN, FailureKind, evidence_of_receipt
 from notify.stores.limits.streak_lines import Failure, Results, Success, keys_of
 
@@ -73,7 +73,7 @@ class ReceiptResults:
         return page.has_more or bool(reviews and reviews[0].due <= now)
 
     def _report(self, records: Sequence[Any], now: int, *, is_review: bool) -> None:
-        results: dict[ProviderAccount, Results] = defaultdict(Results)
+        results: dict[ProviderRef, Results] = defaultdict(Results)
         successes = cache(self._limits.successes)
         waiting = [e.id for e in records if is_review and e.state == State.SENT and _is_urgent(e)]
         heard_of = with_interim_receipts(self._archive, waiting)
@@ -83,7 +83,7 @@ class ReceiptResults:
         for each in (each for each in records if (each.id, each.generation) not in unwanted):
             if each.state == (State.DELIVERED if is_review else State.SENT):
                 continue
-            account = ProviderAccount(channel=each.channel, provider=each.provider)
+            account = ProviderRef(channel=each.channel, provider=each.provider)
             route = Route.parse(each.route)
             if each.state == State.DELIVERED:
                 result: Success | FailureKind | None = Success(each.sent_at, each.changed_at)

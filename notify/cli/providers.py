@@ -37,7 +37,7 @@ from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
 from notify.errors import ConfigError, InvalidInput, NotFound, Unavailable, UsageError
 from notify.lookup.providers import find_provider, pending_changes, provider_health
-from notify.stores.limits import Mode, ProviderAccount
+from notify.stores.limits import Mode, ProviderRef
 
 _COLUMNS: Final = (
     *("channel", "provider", "state", "per_second", "limit_per_second", "sends", "errors"),
@@ -71,7 +71,7 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     @pass_context
     def switch(context: Context, /, channel: str, provider: str, span: str | None) -> None:
         find_provider(context.settings, provider, channel)
-        account = ProviderAccount(channel=channel, provider=provider)
+        account = ProviderRef(channel=channel, provider=provider)
         context.stores.limits.set_mode(
             account, mode, by=context.by, until_seconds=seconds("--for", span)
         )
@@ -233,7 +233,7 @@ def test(
     if not report_outcome(outcome, context.settings, channel, settings):
         command.exit(FAILED)
     if outcome is not None:
-        account = ProviderAccount(channel=channel, provider=name)
+        account = ProviderRef(channel=channel, provider=name)
         # A provider can be tested before Redis is set up.
         with suppress(Unavailable, ConfigError):
             stores = context.stores

@@ -15,7 +15,7 @@ from notify.config.purpose_checks import purpose_warnings
 from notify.config.purposes import WITHOUT_PURPOSES, describe_lists
 from notify.config.settings import Settings
 from notify.config.types import is_loopback
-from notify.config.vendor_accounts import account_warnings
+from notify.config.vendor_accounts import vendor_account_warnings
 from notify.core.channels import CHANNELS, PHONE_CHANNELS
 from notify.core.lifecycle.sandbox import SANDBOX_SERVICES
 
@@ -46,7 +46,7 @@ def provider_warnings(settings: Settings, environ: Mapping[str, str] = os.enviro
             yield from warnings_of(provider)
             yield from _keys_of_other_channels(name, provider)
     yield from purpose_warnings(settings)
-    yield from account_warnings(settings)
+    yield from vendor_account_warnings(settings)
     yield from _smtp_warnings(settings)
 
 

@@ -27,7 +27,7 @@ def account_of(provider: AnyProvider) -> str | None:
     return " ".join((provider.profile.name, *ids)) if ids else None
 
 
-def on_same_account(settings: Settings, channel: str, name: str) -> list[AnyProvider]:
+def on_same_vendor_account(settings: Settings, channel: str, name: str) -> list[AnyProvider]:
     """Returns the providers on the named one's account, which comes first.
 
     The list is empty if it has none.
@@ -45,13 +45,13 @@ def sharing_providers(settings: Settings, receipt: DeliveryReceipt) -> list[str]
 
     A receipt at the URL of one notification concerns only the provider that was given the URL.
     """
-    found = on_same_account(settings, receipt.channel, receipt.provider)
+    found = on_same_vendor_account(settings, receipt.channel, receipt.provider)
     if found and receipt.generation and _gets_own_urls(found[0]):
         return []
     return [each.name for each in found[1:] if reports_clicks(each) or not receipt.is_click]
 
 
-def account_warnings(settings: Settings) -> Iterator[str]:
+def vendor_account_warnings(settings: Settings) -> Iterator[str]:
     """Yields warnings of a ``vendor_account`` that is missing, or cannot have its effect."""
     for name, channel in settings.channels.items():
         lines = [*_ineffective(channel.providers)]

@@ -245,7 +245,7 @@ class DeliveryFailure(Exception):
         return is_in_doubt or self.code in (PARTLY_ACCEPTED, COPIES_SENT, SOME_COPIES_SENT)
 
     @property
-    def limits_account(self) -> bool:
+    def limits_vendor_account(self) -> bool:
         """Whether this is a limit on the account's messages, not on its connections or logins."""
         is_busy = self.slow_down and self.reason is Reason.PROVIDER_BUSY
         return is_busy and self.offered and self.code not in _UNAVAILABLE
@@ -455,7 +455,7 @@ def decide(
         # A retry is used up only when the policy's own delays would have passed.
         due = sum(backoff(policy, n + 1, 0.5, outcome) for n in range(attempt))
         early = (now - first_queued).total_seconds() + delay < due
-    is_refusal = outcome.fault is not FaultScope.OUTAGE or outcome.limits_account
+    is_refusal = outcome.fault is not FaultScope.OUTAGE or outcome.limits_vendor_account
     if all_failing and is_refusal and not urgent and delay < FAILING_DELAY:
         later = now + timedelta(seconds=FAILING_DELAY)
         is_in_time = later - first_queued <= timedelta(seconds=policy.give_up_after)

@@ -23,7 +23,7 @@ from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.runtime.telemetry.logs import event
 from notify.stores import Stores
-from notify.stores.limits import ProviderAccount
+from notify.stores.limits import ProviderRef
 from notify.stores.limits.evidence import FailureKind, evidence_of
 from notify.stores.redis.connection import Command
 
@@ -73,10 +73,10 @@ class TenantAccounts:
         provider = self._providers[stored.provider]
         return open_account(tenant, stored, provider, self._stores.settings.encryption)
 
-    def counted_as(self, account: "OpenAccount") -> ProviderAccount:
+    def counted_as(self, account: "OpenAccount") -> ProviderRef:
         """Returns whose limits apply: the account's if it has secrets, and else the provider's."""
         own = f"/{account.tenant}" if account.stored.has_secrets else ""
-        return ProviderAccount(channel=self._health.channel, provider=account.stored.provider + own)
+        return ProviderRef(channel=self._health.channel, provider=account.stored.provider + own)
 
     def take_trial(self, account: "OpenAccount", lease: float) -> bool:
         """Returns whether the caller may try an account whose breaker is half open.

@@ -24,7 +24,7 @@ from notify.formats.recipients import hash_recipient
 from notify.formats.recipients.routes import Route
 from notify.runtime.loop import Lock
 from notify.runtime.telemetry.logs import event
-from notify.stores.limits import Limits, ProviderAccount, ProviderState, Sample
+from notify.stores.limits import Limits, ProviderRef, ProviderState, Sample
 from notify.stores.limits.availability import Availability, ProviderStatus, describe, status_of
 from notify.stores.limits.evidence import FailureKind, evidence_of
 from notify.stores.limits.limits import Report
@@ -74,7 +74,7 @@ def breaker_result(outcome: Outcome, first_attempt: bool) -> SendResult:
     """
     if isinstance(outcome, Accepted) or outcome.fault is FaultScope.MESSAGE:
         return "ok"
-    if outcome.limits_account or outcome.fault is FaultScope.ACCOUNT:
+    if outcome.limits_vendor_account or outcome.fault is FaultScope.ACCOUNT:
         return "refused"
     if outcome.may_be_provoked:
         return "error" if first_attempt else "refused"
@@ -340,17 +340,17 @@ class ProviderHealth:
         with self._permit_lock:
             if self._clock() < self._next_permit.get(name, 0.0):
                 return False
-            account = ProviderAccount(channel=self.channel, provider=name)
-            granted = self._limits.take_trial_permit(account, self._owner, self._lease)
+            provider_ref = ProviderRef(channel=self.channel, provider=name)
+            granted = self._limits.take_trial_permit(provider_ref, self._owner, self._lease)
             self._next_permit[name] = self._clock() + (self._lease if granted else _PERMIT_RETRY)
             return granted
 
     def return_permit(self, name: str) -> None:
         """Gives back a permit that was not used, so that any worker can take it. Never raises."""
-        account = ProviderAccount(channel=self.channel, provider=name)
+        provider_ref = ProviderRef(channel=self.channel, provider=name)
         with self._permit_lock, suppress(LedgerUnavailable):
             self._next_permit.pop(name, None)
-            self._limits.return_trial_permit(account, self._owner)
+            self._limits.return_trial_permit(provider_ref, self._owner)
 
     def consuming(self, *, urgent: bool) -> tuple[Consuming, str]:
         """Returns how many messages a worker may consume, and the providers' states as the reason.

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from notify.stores.limits import Limits, ProviderAccount
+from notify.stores.limits import Limits, ProviderRef
 from notify.stores.limits.streaks import Scope, Streak
 
 # If a probe may be lost, it is at most one of so many notifications.
@@ -46,8 +46,8 @@ class Probes:
             if is_early or (may_be_lost and self._passed[key] < _ONE_IN):
                 return False
             self._next[key] = self._clock() + every
-        account = ProviderAccount(channel=self._channel, provider=name)
-        if not self._limits.take_probe(account, repr(tuple(key[1])), every):
+        provider_ref = ProviderRef(channel=self._channel, provider=name)
+        if not self._limits.take_probe(provider_ref, repr(tuple(key[1])), every):
             return False
         with self._lock:
             self._passed[key] = 0

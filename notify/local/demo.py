@@ -212,10 +212,10 @@ class _Demo:
         self._show_until(lambda: bool(self.store.get(self._id_of(CLOSED))))
         self._replay()
         self._show_until(lambda: self._all_settled() and self.people.is_settled())
-        account, times = self._account(), self._latencies()
+        tally, times = self._tally(), self._latencies()
         self.screen.announce("finished: every notification has a record")
-        self.screen.finish(account, times, self._attempts())
-        return bool(account["adds up"])
+        self.screen.finish(tally, times, self._attempts())
+        return bool(tally["adds up"])
 
     def _script_gateways(self) -> None:
         self.sandbox.script(BUSY, Answer(status=503), Answer(status=503))
@@ -413,7 +413,7 @@ class _Demo:
             for item in seen
         ]
 
-    def _account(self) -> dict[str, Any]:
+    def _tally(self) -> dict[str, Any]:
         """Counts at the sandbox and in the archive, without any of the pipeline's own counters."""
         said = {
             each.id: each.status for each in self.sandbox.receipts() if each.id in self.published
@@ -429,7 +429,7 @@ class _Demo:
         recorded = sum(1 for id, state in self._states().items() if state == expected.get(id))
         receipts = Counter(said.values())
         complete = published == sent | archived and recorded == len(published)
-        people, people_add_up = self.people.account()
+        people, people_add_up = self.people.tally()
         return {
             "published": len(published),
             "sent": len(sent),
@@ -518,14 +518,14 @@ class _DemoScreen:
 
     def finish(
         self,
-        account: dict[str, Any],
+        tally: dict[str, Any],
         latencies: Sequence[dict[str, Any]],
         backoff: Sequence[dict[str, Any]],
     ) -> None:
         self._live.stop()
         if self._as_json:
             facts = {
-                "account": account,
+                "account": tally,
                 "latencies": latencies,
                 "backoff": backoff,
                 "story": self._events,
@@ -537,7 +537,7 @@ class _DemoScreen:
         self._console.print(_table("Retries with backoff", backoff))
         self._console.print(_table("From publishing to the provider, first attempts", latencies))
         table = Table(title="Totals", title_justify="left", title_style="bold", show_header=False)
-        for key, value in account.items():
+        for key, value in tally.items():
             name = _HEADINGS.get(key, key)
             if isinstance(value, bool):
                 table.add_row(name, Text("yes", "green") if value else Text("NO", "red"))

@@ -148,8 +148,8 @@ class PeopleStory:
         emailed &= len(self._watchers()) >= len(_WATCHERS) and self._trial.stopped > 0
         return emailed and all(self._listings().values()) and self._routed() == len(_COMMENTS) + 2
 
-    def account(self) -> tuple[dict[str, int], bool]:
-        """Returns rows for the demo's account, and whether they are right."""
+    def tally(self) -> tuple[dict[str, int], bool]:
+        """Returns rows for the demo's tally, and whether they are right."""
         sends, listings = Counter(each.id for each in self._accepted()), self._listings()
         rows = {
             "runs for people, finished": self._routed(),

@@ -17,7 +17,7 @@ from notify.core.time.times import utc
 from notify.intake.template_category import with_template_category
 from notify.lookup.story import Story
 from notify.stores import Stores
-from notify.stores.limits import Limits, ProviderAccount, ProviderState
+from notify.stores.limits import Limits, ProviderRef, ProviderState
 from notify.stores.limits.availability import Availability, status_of
 from notify.stores.limits.provider_health import conditions_of, describe_streak
 from notify.templates import Templates
@@ -124,12 +124,12 @@ def _obstacles(
     states = limits.states(channel, [each.name for each in providers]) if providers else {}
     found = {}
     for each in providers:
-        state, account = states[each.name], ProviderAccount(channel=channel, provider=each.name)
+        state, provider_ref = states[each.name], ProviderRef(channel=channel, provider=each.name)
         status = status_of(each, state, urgent=urgent)
         if status.availability is not Availability.USABLE and not (status.bypass and is_new):
             is_on_trial = status.availability is Availability.ON_TRIAL
             text = "breaker half-open" if is_on_trial else status.availability.value
-        elif waits := limits.quota_waits(account, each.limits, urgent=urgent):
+        elif waits := limits.quota_waits(provider_ref, each.limits, urgent=urgent):
             quota = max(waits, key=waits.__getitem__)
             text = f"quota {quota} reached, until {_time_in(waits[quota])} or later"
         else:

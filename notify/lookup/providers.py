@@ -9,7 +9,7 @@ from notify.config.purposes import WITHOUT_PURPOSES, describe_lists
 from notify.core.time.times import utc
 from notify.errors import NotFound, UsageError
 from notify.stores import Stores
-from notify.stores.limits import Limits, ProviderAccount, ProviderState
+from notify.stores.limits import Limits, ProviderRef, ProviderState
 from notify.stores.limits.provider_health import ProviderCondition, conditions_of, describe_streak
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
 
@@ -26,8 +26,8 @@ def provider_health(
         states = limits.states(channel, [each.name for each in configured.providers])
         conditions = conditions_of(channel, configured.providers, states)
         for each in configured.providers:
-            account = ProviderAccount(channel=channel, provider=each.name)
-            used = limits.quotas_used(account, each.limits)
+            provider_ref = ProviderRef(channel=channel, provider=each.name)
+            used = limits.quotas_used(provider_ref, each.limits)
             rows.append(_health_row(channel, each, states[each.name], conditions[each.name], used))
     for row in rows:
         if note := (pending or {}).get((row["channel"], row["provider"])):

@@ -210,7 +210,7 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecis
         if is_passed and awaits_read and _inbox_ids(situation.state) and not is_expired:
             return RoutingDecision(Send(number=number, expires=True), events)
     if is_expired:
-        if _is_accounted_for(situation):
+        if _is_sent_or_reported(situation):
             return RoutingDecision(Routed(), [*events, _EXPIRED])
         expired = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
         return RoutingDecision(expired, events)
@@ -243,7 +243,7 @@ def _inbox_ids(state: RunState) -> list[str]:
     return [id for id, (channel, _) in state.messages.items() if channel == INBOX_CHANNEL]
 
 
-def _is_accounted_for(situation: Situation) -> bool:
+def _is_sent_or_reported(situation: Situation) -> bool:
     """Whether a message of the run has gone out, or will have a dead letter of its own.
 
     A message that expires with its step has none, so the run must not end as if all were well.
@@ -259,7 +259,7 @@ def _is_accounted_for(situation: Situation) -> bool:
 
 def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     """How a run ends when none of its remaining steps can be used."""
-    if _is_accounted_for(situation):
+    if _is_sent_or_reported(situation):
         return Routed()
     workflow, reach, state = situation.workflow, situation.reach, situation.state
     excluded = {c: each for c, each in reach.items() if each.obstacle in EXCLUDING_CAUSES}

@@ -9,7 +9,7 @@ import pytest
 
 from notify.config import BreakerSettings
 from notify.core.outcomes import Reason
-from notify.stores.limits import ProviderAccount, Sample
+from notify.stores.limits import ProviderRef, Sample
 from tests.batches.replay_unit import UNIT, command
 from tests.support import provision
 from tests.support.archive.replayable import dead_letter, text
@@ -41,9 +41,9 @@ def test_what_died_of_an_outage_once_the_provider_works(
         facts = json.loads(down.out)
         assert (facts["sent"], facts["left_out"]) == (0, {"provider down": 2, "too often": 1})
         # Who is not in use is not waited for.
-        limits.set_mode(ProviderAccount(channel="sms", provider="texts"), "disabled", by="ann")
+        limits.set_mode(ProviderRef(channel="sms", provider="texts"), "disabled", by="ann")
         assert json.loads(shell(*command(), "--json").out)["sent"] == 0
-        limits.set_mode(ProviderAccount(channel="sms", provider="texts"), "enabled", by="ann")
+        limits.set_mode(ProviderRef(channel="sms", provider="texts"), "enabled", by="ann")
         limits.report("sms", {}, {"texts": rules.model_copy(update={"enabled": False})})
     done = json.loads(shell(*command(), "--json").out)
     assert (done["sent"], done["left_out"]) == (2, {"too often": 1})

@@ -12,9 +12,9 @@ from notify.core.outcomes import Reason
 from notify.core.workflows.history import Cause
 from notify.core.workflows.runs import HistoryKind
 from notify.lookup.status import look_up
-from notify_drills.result_comparison import ObservedResult, take_result_account
-from notify_drills.status_account import ObservedStatus, take_status_account
+from notify_drills.result_comparison import ObservedResult, take_result_tally
 from notify_drills.status_evidence import count_reached, family_ids, observe_family
+from notify_drills.status_tally import ObservedStatus, take_status_tally
 
 UNSENT = {State.SKIPPED, State.CANCELLED, State.FAILED}
 LEAVES = (Kind.PLAIN, Kind.MESSAGE, Kind.DELIVERY)
@@ -80,7 +80,7 @@ class Comparison:
         ]
         for family in families:
             self._check_count(family)
-        wrong = take_status_account(self.statuses.values(), families).wrong
+        wrong = take_status_tally(self.statuses.values(), families).wrong
         wrong |= self._compare_results()
         return self.model.problems + [f"{what}: {id}" for what, ids in wrong.items() for id in ids]
 
@@ -112,7 +112,7 @@ class Comparison:
         ]
         broadcasts = (id for id, each in own.items() if each.kind is Kind.BROADCAST)
         counted = {id: count_reached(self.stories[id]) for id in broadcasts}
-        return take_result_account(runs, counted).wrong
+        return take_result_tally(runs, counted).wrong
 
     def _was_reached(self, run):
         """Whether a step's message has arrived, and has the receipt that it needs."""

@@ -8,7 +8,7 @@ from notify.core.time.times import utc
 from notify.lookup.providers import REFUSING_NOTE, pending_changes, streak_notes
 from notify.maintenance.doctor.checks import Finding, critical, note, unless_fine, warning
 from notify.stores import Stores
-from notify.stores.limits import Limits, ProviderAccount, ProviderState
+from notify.stores.limits import Limits, ProviderRef, ProviderState
 from notify.stores.limits.availability import Availability, status_of
 from notify.stores.limits.provider_health import conditions_of, has_streaks
 
@@ -61,7 +61,7 @@ def _check_quotas(
     channel: str, providers: Sequence[AnyProvider], limits: Limits
 ) -> Iterator[Finding]:
     for each in providers:
-        used = limits.quotas_used(ProviderAccount(channel=channel, provider=each.name), each.limits)
+        used = limits.quotas_used(ProviderRef(channel=channel, provider=each.name), each.limits)
         for quota in each.limits.reached_quotas(used):
             yield warning("providers", f"{channel} {each.name}: quota {quota} reached")
 

@@ -732,7 +732,7 @@ _LOGIN_METHOD: Final = phrases(
     "(?:smtpclient|basic )authentication is disabled", "(?:application specific|app) password"
 )
 _DNS_RECORDS: Final = phrases("spf|dkim|dmarc")
-_ACCOUNT: Final = phrases("credits?|paused|suspended|not ... activated|bad outbound sender")
+_VENDOR_ACCOUNT: Final = phrases("credits?|paused|suspended|not ... activated|bad outbound sender")
 
 
 def denial_of(code: int, text: str) -> Denial | None:
@@ -741,7 +741,7 @@ def denial_of(code: int, text: str) -> Denial | None:
     signs = {
         Denial.NO_TLS: code == 538 or status in ("7.10", "7.11") or _NEEDS_TLS.search(words),
         Denial.LOGIN_METHOD: code == 534 or status == "7.30" or _LOGIN_METHOD.search(words),
-        Denial.ACCOUNT: _ACCOUNT.search(words),
+        Denial.ACCOUNT: _VENDOR_ACCOUNT.search(words),
         Denial.WRONG_LOGIN: code == 535 or status == "7.8",
         Denial.DNS_RECORDS: _DNS_RECORDS.search(words),
         Denial.NO_LOGIN: "not logged in" in words or (code == 530 and not _SENDER.search(words)),

@@ -7,7 +7,7 @@ from notify.config import ProfileProvider, Settings
 from notify.config.accounts import number_key, numbers_in
 from notify.config.profiles import ReplySpec
 from notify.config.receipts import ReceiptScope
-from notify.config.vendor_accounts import on_same_account
+from notify.config.vendor_accounts import on_same_vendor_account
 from notify.core.directory.replies import ReplyText, is_in_conversation
 from notify.core.labels import InternalLabels
 from notify.core.lifecycle.record import NotificationRecord
@@ -41,7 +41,9 @@ class Addressee(NamedTuple):
 def providers_at_url(settings: Settings, channel: str, name: str) -> list[ProfileProvider]:
     """Returns the providers whose replies may come to the named one's URL, which is the first."""
     providers = settings.channel(channel).providers if channel in settings.channels else ()
-    found = on_same_account(settings, channel, name) or [e for e in providers if e.name == name]
+    found = on_same_vendor_account(settings, channel, name) or [
+        e for e in providers if e.name == name
+    ]
     return [each for each in found if isinstance(each, ProfileProvider)]
 
 

@@ -59,7 +59,7 @@ def start_marks(
 
 def resume_mark(prefix: str, key: str, receiver: Receiver, providers: Sequence[AnyProvider]) -> str:
     """Returns the key with the time at which marketing from this provider was last resumed."""
-    return f"{receiver.marks(prefix, key)}:resume:{_account(receiver.provider, providers)}"
+    return f"{receiver.marks(prefix, key)}:resume:{_vendor_account(receiver.provider, providers)}"
 
 
 def reply_marks(prefix: str, key: str, reply: Reply, providers: Sequence[AnyProvider]) -> list[str]:
@@ -138,7 +138,9 @@ def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[Any
     if start.tenant == "":  # A number that no tenant has is not a shared one.
         return cause.source == start.provider
     if start.marketing:  # The person may have resumed only the messages of another business.
-        is_same = _account(cause.source, providers) == _account(start.provider, providers)
+        is_same = _vendor_account(cause.source, providers) == _vendor_account(
+            start.provider, providers
+        )
         return is_same or (bool(providers) and _named(cause.source, providers) is None)
     if not cause.purpose or cause.source == start.provider:
         return True
@@ -149,7 +151,7 @@ def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[Any
     return purposes.get(start.provider) == purpose if purpose else bool(providers)
 
 
-def _account(name: str, providers: Sequence[AnyProvider]) -> str:
+def _vendor_account(name: str, providers: Sequence[AnyProvider]) -> str:
     found = _named(name, providers)
     return (found and account_of(found)) or name
 

@@ -32,7 +32,7 @@ from notify.stores.limits.values import (
     Denied,
     Granted,
     Mode,
-    ProviderAccount,
+    ProviderRef,
     ProviderState,
     ReceiverPermit,
     Sample,
@@ -85,7 +85,7 @@ class Limits:
 
     def reserve(
         self,
-        account: ProviderAccount,
+        provider_ref: ProviderRef,
         limits: LimitSettings,
         *,
         cost: float,
@@ -109,7 +109,7 @@ class Limits:
         values: list[Any] = [self._now(), priority, _micros(lease), rate, limits.burst]
         for cap in (limits.concurrency, limits.daily):
             values += ("", "") if cap is None else (cap, limits.for_normal(cap))
-        quota_keys, quotas = self._quotas(account, limits, urgent=priority == "urgent")
+        quota_keys, quotas = self._quotas(provider_ref, limits, urgent=priority == "urgent")
         values.append(quotas)
         if limits.daily is not None:
             zone = load_zone(limits.daily_zone)
@@ -117,7 +117,7 @@ class Limits:
         command: Command[list[Any]] = scripts.RESERVE.command(
             () if unless is None else (unless,),
             (token, cost),
-            shared_keys=(*self._keys(account, "pace", "normal", "urgent"), *quota_keys),
+            shared_keys=(*self._keys(provider_ref, "pace", "normal", "urgent"), *quota_keys),
             shared_args=tuple(values),
         )
         self._redis.execute(command)
@@ -140,25 +140,25 @@ class Limits:
         )
 
     def release(
-        self, account: ProviderAccount, granted: Granted, limits: LimitSettings, *, unused: bool
+        self, provider_ref: ProviderRef, granted: Granted, limits: LimitSettings, *, unused: bool
     ) -> None:
         """Ends a reservation. Call it once.
 
         An ``unused`` reservation also gives back its part of the quotas and the daily cap, and its
         slot if no later one has been given out.
         """
-        self._redis.execute(*self.release_commands(account, granted, limits, unused=unused))
+        self._redis.execute(*self.release_commands(provider_ref, granted, limits, unused=unused))
 
-    def refund(self, account: ProviderAccount, granted: Granted, limits: LimitSettings) -> None:
+    def refund(self, provider_ref: ProviderRef, granted: Granted, limits: LimitSettings) -> None:
         """Ends a reservation whose attempt the provider has not counted. Call it once.
 
         This gives back its part of the quotas and the daily cap, but not its slot of the rate.
         """
-        self.release(account, replace(granted, after=""), limits, unused=True)
+        self.release(provider_ref, replace(granted, after=""), limits, unused=True)
 
     def release_commands(
         self,
-        account: ProviderAccount,
+        provider_ref: ProviderRef,
         granted: Granted,
         limits: LimitSettings,
         *,
@@ -166,16 +166,16 @@ class Limits:
         optional: bool = False,
     ) -> list[Command[Any]]:
         """Like ``release``, as commands that share the round trip of another step."""
-        commands = self._release_pace(account, granted, limits, unused, optional)
+        commands = self._release_pace(provider_ref, granted, limits, unused, optional)
         if granted.lease_end and limits.quota:
-            keys, quotas = self._quotas(account, limits)
+            keys, quotas = self._quotas(provider_ref, limits)
             values = (self._now(), quotas, granted.lease_end, granted.cost, int(unused))
             commands.append(scripts.SETTLE_QUOTAS.command(keys, values, optional=optional))
         return commands
 
     def _release_pace(
         self,
-        account: ProviderAccount,
+        provider_ref: ProviderRef,
         granted: Granted,
         limits: LimitSettings,
         unused: bool,
@@ -186,33 +186,33 @@ class Limits:
             return []
         priority = "urgent" if granted.urgent else "normal"
         if not unused:
-            tokens = OnKey("ZREM", *self._keys(account, priority))
+            tokens = OnKey("ZREM", *self._keys(provider_ref, priority))
             return [Command(granted.token, group=tokens, optional=optional)]
         count = "du" if granted.urgent else "dn"
         taken_then = granted.day, granted.before, granted.after
         values = (self._now(), granted.token, granted.cost, count, *taken_then)
-        keys = self._keys(account, "pace", priority)
+        keys = self._keys(provider_ref, "pace", priority)
         return [scripts.RELEASE.command(keys, values, optional=optional)]
 
-    def quotas_used(self, account: ProviderAccount, limits: LimitSettings) -> dict[Quota, int]:
+    def quotas_used(self, provider_ref: ProviderRef, limits: LimitSettings) -> dict[Quota, int]:
         """Returns how much of each quota is used, including the sends in flight."""
         if not limits.quota:
             return {}
-        used = self._run(scripts.QUOTAS_USED, *self._quotas(account, limits))
+        used = self._run(scripts.QUOTAS_USED, *self._quotas(provider_ref, limits))
         return dict(zip(limits.quota, used, strict=True))
 
     def quota_waits(
-        self, account: ProviderAccount, limits: LimitSettings, *, urgent: bool
+        self, provider_ref: ProviderRef, limits: LimitSettings, *, urgent: bool
     ) -> dict[Quota, float]:
         """Returns the quotas that have no room for this priority, each with the shortest wait."""
-        reached = limits.reached_quotas(self.quotas_used(account, limits), urgent=urgent)
+        reached = limits.reached_quotas(self.quotas_used(provider_ref, limits), urgent=urgent)
         if not reached:
             return {}
-        waits = self._run(scripts.QUOTAS_FREED_IN, *self._quotas(account, limits))
+        waits = self._run(scripts.QUOTAS_FREED_IN, *self._quotas(provider_ref, limits))
         return {each: waits[limits.quota.index(each)] / 1e6 for each in reached}
 
     def slow_down(
-        self, account: ProviderAccount, limits: LimitSettings, *, retry_after: float | None
+        self, provider_ref: ProviderRef, limits: LimitSettings, *, retry_after: float | None
     ) -> None:
         """Lowers the rate, because the provider says it gets too much (HTTP 429, SMTP 421).
 
@@ -229,7 +229,7 @@ class Limits:
         if retry_after and retry_after > 0:
             pause = _micros(max(_SHORTEST_PAUSE, min(retry_after, _LONGEST_PAUSE)))
         rate = "" if limits.rate is None else limits.rate
-        keys = self._keys(account, "pace", "breaker")
+        keys = self._keys(provider_ref, "pace", "breaker")
         self._run(scripts.SLOW_DOWN, keys, pause, rate)
 
     def throttle(
@@ -430,25 +430,25 @@ class Limits:
         """The states of these providers, changing nothing."""
         return self._states_of(scripts.STATES, {channel: list(names)}, [])[channel]
 
-    def add_results(self, account: ProviderAccount, results: Results) -> None:
+    def add_results(self, provider_ref: ProviderRef, results: Results) -> None:
         """Adds results to the account's streaks, for a process that makes no reports."""
-        self._run(scripts.ADD_RESULTS, self._keys(account, "streaks"), *results.encode())
+        self._run(scripts.ADD_RESULTS, self._keys(provider_ref, "streaks"), *results.encode())
 
-    def successes(self, account: ProviderAccount) -> dict[str, Success]:
+    def successes(self, provider_ref: ProviderRef) -> dict[str, Success]:
         """Returns the account's latest successes by their keys, which ``keys_of`` makes."""
         command = Command[str | None](
-            "HGET", *self._keys(account, "streaks"), "successes", read_only=True
+            "HGET", *self._keys(provider_ref, "streaks"), "successes", read_only=True
         )
         self._redis.execute(command)
         return read_successes(command.reply or "")
 
-    def forgive(self, account: ProviderAccount, *, receipts: bool) -> None:
+    def forgive(self, provider_ref: ProviderRef, *, receipts: bool) -> None:
         """Closes the breaker, and ends the streaks of attempts; with ``receipts``, all streaks."""
-        self._run(scripts.FORGIVE, self._keys(account, "breaker", "streaks"), int(receipts))
+        self._run(scripts.FORGIVE, self._keys(provider_ref, "breaker", "streaks"), int(receipts))
 
-    def take_probe(self, account: ProviderAccount, scope: str, every: float) -> bool:
+    def take_probe(self, provider_ref: ProviderRef, scope: str, every: float) -> bool:
         """Returns True for one caller in ``every`` seconds, for each account and scope."""
-        keys = self._keys(account, f"probe:{_hash(scope)}")
+        keys = self._keys(provider_ref, f"probe:{_hash(scope)}")
         return bool(self._run(scripts.TAKE_PROBE, keys, _micros(every)))
 
     def instant(self) -> int:
@@ -458,21 +458,21 @@ class Limits:
         self._last_instant = self._last_instant + 1 if is_repeated else now
         return self._last_instant
 
-    def take_trial_permit(self, account: ProviderAccount, owner: str, seconds: float) -> bool:
+    def take_trial_permit(self, provider_ref: ProviderRef, owner: str, seconds: float) -> bool:
         """Returns whether ``owner`` may send one notification through a half-open breaker.
 
         No other owner may until the outcome of the trial is reported, or ``seconds`` have passed.
         """
-        keys = self._keys(account, "breaker")
+        keys = self._keys(provider_ref, "breaker")
         return bool(self._run(scripts.TAKE_TRIAL_PERMIT, keys, owner, _micros(seconds)))
 
-    def return_trial_permit(self, account: ProviderAccount, owner: str) -> None:
+    def return_trial_permit(self, provider_ref: ProviderRef, owner: str) -> None:
         """Gives back a permit that ``owner`` has not used, so that another worker can have it."""
-        self._run(scripts.RETURN_TRIAL_PERMIT, self._keys(account, "breaker"), owner)
+        self._run(scripts.RETURN_TRIAL_PERMIT, self._keys(provider_ref, "breaker"), owner)
 
     def set_mode(
         self,
-        account: ProviderAccount,
+        provider_ref: ProviderRef,
         mode: Mode,
         *,
         by: str,
@@ -490,11 +490,11 @@ class Limits:
         if until_seconds is not None and until_seconds <= 0:
             raise InvalidInput("until: must be in the future")
         until = "" if until_seconds is None else _micros(until_seconds)
-        subject = f"{self._prefix}:{PROVIDER_MODES}{account.channel}:{account.provider}"
-        keys = *self._keys(account, "mode"), subject, log_key(self._prefix)
+        subject = f"{self._prefix}:{PROVIDER_MODES}{provider_ref.channel}:{provider_ref.provider}"
+        keys = *self._keys(provider_ref, "mode"), subject, log_key(self._prefix)
         self._run(scripts.SET_MODE, keys, mode, by, until)
         if mode == "enabled":
-            self.forgive(account, receipts=True)
+            self.forgive(provider_ref, receipts=True)
 
     def close(self) -> None:
         self._redis.close()
@@ -507,11 +507,11 @@ class Limits:
         """The first argument of each script, in microseconds; empty for the server's clock."""
         return "" if self._server_clock is None else _micros(self._server_clock())
 
-    def _keys(self, account: ProviderAccount, *names: str) -> tuple[str, ...]:
-        return _account_keys(self._prefix, account.channel, account.provider, names)
+    def _keys(self, provider_ref: ProviderRef, *names: str) -> tuple[str, ...]:
+        return _provider_keys(self._prefix, provider_ref.channel, provider_ref.provider, names)
 
     def _quotas(
-        self, account: ProviderAccount, limits: LimitSettings, *, urgent: bool = True
+        self, provider_ref: ProviderRef, limits: LimitSettings, *, urgent: bool = True
     ) -> tuple[list[str], str]:
         """Returns the keys of the quotas, and the argument that describes them to a script.
 
@@ -520,7 +520,7 @@ class Limits:
         keys, described = list[str](), []
         for quota in limits.quota:
             name = f"quota:{limits.unit}:{quota.seconds}"
-            keys += self._keys(account, name, f"{name}:buckets")
+            keys += self._keys(provider_ref, name, f"{name}:buckets")
             described.append(f"{quota.seconds}:{limits.allowed_by(quota, urgent=urgent)}")
         return keys, " ".join(described)
 
@@ -540,9 +540,9 @@ class Limits:
         keys: list[str] = []
         for channel, names in providers.items():
             for name in names:
-                account = ProviderAccount(channel=channel, provider=name)
+                provider_ref = ProviderRef(channel=channel, provider=name)
                 keys += self._keys(
-                    account, "breaker", "pace", "normal", "urgent", "mode", "streaks"
+                    provider_ref, "breaker", "pace", "normal", "urgent", "mode", "streaks"
                 )
         states = map(read_state, self._run(script, keys, *values))
         return {
@@ -574,7 +574,7 @@ def _day_starts(zone: ZoneInfo, today: date) -> tuple[int, ...]:
 
 
 @lru_cache(maxsize=1024)
-def _account_keys(
+def _provider_keys(
     prefix: str, channel: str, provider: str, names: tuple[str, ...]
 ) -> tuple[str, ...]:
     return tuple(f"{prefix}:a:{channel}:{provider}:{name}" for name in names)

@@ -17,7 +17,7 @@ DenialReason = Literal["rate", "concurrency", "quota", "daily", "slowed", "prior
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ProviderAccount:
+class ProviderRef:
     """One provider of one channel: what a gateway counts and limits."""
 
     channel: str

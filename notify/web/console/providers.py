@@ -15,7 +15,7 @@ from notify.core.workflows.inbox import INBOX_CHANNEL
 from notify.core.workflows.runs import PERSON
 from notify.errors import StoreUnavailable, UsageError
 from notify.lookup.providers import find_provider, provider_health
-from notify.stores.limits import Mode, ProviderAccount
+from notify.stores.limits import Mode, ProviderRef
 from notify.web.console.access import Operator, Viewer
 from notify.web.console.delivery_rates import read_rates
 from notify.web.console.pages import record_action, redirect, render
@@ -108,8 +108,8 @@ def pause(
     duration = "as long as before" if span == "unchanged" else span
     record_action(request, f"providers {command}", f"{channel} {name}", f"for {duration}: {why}")
     by = _with_reason(user.name, why)
-    account, mode = ProviderAccount(channel=channel, provider=name), _MODES[command]
-    services.stores.limits.set_mode(account, mode, by=by, until_seconds=seconds)
+    provider_ref, mode = ProviderRef(channel=channel, provider=name), _MODES[command]
+    services.stores.limits.set_mode(provider_ref, mode, by=by, until_seconds=seconds)
     return redirect("/providers", f"The provider {name} is {mode} for {duration}.")
 
 
@@ -119,8 +119,8 @@ def enable(
 ) -> Response:
     find_provider(services.settings, name, channel)
     record_action(request, "providers enable", f"{channel} {name}")
-    account = ProviderAccount(channel=channel, provider=name)
-    services.stores.limits.set_mode(account, "enabled", by=user.name[:_MAX_BY])
+    provider_ref = ProviderRef(channel=channel, provider=name)
+    services.stores.limits.set_mode(provider_ref, "enabled", by=user.name[:_MAX_BY])
     return redirect("/providers", f"The provider {name} is enabled.")
 
 

@@ -10,7 +10,7 @@ It passes only if all of this holds:
 - **Nobody who was excluded gets any.**
 - **Cancelling stops the rest.** The last broadcast is cancelled while the mail server refuses
   everything. None of its emails may arrive when the server has recovered.
-- **Each status and result is true,** by the rules of ``status_account`` and ``result_comparison``.
+- **Each status and result is true,** by the rules of ``status_tally`` and ``result_comparison``.
 """
 
 import time
@@ -31,17 +31,17 @@ from notify.operations.cancelling.by_id import cancel_id
 from notify.stores import Stores
 from notify.stores.broker.management import Management
 from notify.stores.directory.people import PersonUpdate
-from notify_drills.account import RecordAccount, unknown_reasons
-from notify_drills.events import DrillEndpoints, take_event_account
-from notify_drills.people_account import LEASE, LOST, PeopleEvidence, excused_repeats
+from notify_drills.events import DrillEndpoints, take_event_tally
 from notify_drills.people_changes import AUTHOR, PeopleChanges
+from notify_drills.people_tally import LEASE, LOST, PeopleEvidence, excused_repeats
 from notify_drills.people_traffic import ANNOUNCEMENT
 from notify_drills.plan import DrillPlan, Fault, FaultKind
-from notify_drills.report import MAX_IDS, DrillScreen, fault_list, recovery_dict, save_account
+from notify_drills.report import MAX_IDS, DrillScreen, fault_list, recovery_dict, save_tally
 from notify_drills.run import open_letters
 from notify_drills.settling import DrillProgress, changed_records, wait_until_settled
 from notify_drills.site import DrillSite, start_site
 from notify_drills.status_evidence import compare_statuses
+from notify_drills.tally import RecordTally, unknown_reasons
 
 _TOPICS: Final = ("drill:a", "drill:b")
 _TIMEOUT: Final = 300.0
@@ -67,13 +67,13 @@ def run_broadcast_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -
             screen.announce("queues: empty; stopping the processes" if settled else "giving up")
             site.processes.stop()
             facts = drill.result(settled, time.monotonic() - started)
-        screen.finish(facts, save_account(facts, directory))
+        screen.finish(facts, save_tally(facts, directory))
     return bool(facts["passed"])
 
 
-def take_broadcast_account(
+def take_broadcast_tally(
     wanted: Mapping[str, str], excluded: Collection[str], cancelled: str, evidence: PeopleEvidence
-) -> RecordAccount:
+) -> RecordTally:
     """``wanted`` has the address for each email's id, and ``cancelled`` is a broadcast's id."""
     sent = evidence.deliveries
     wrong = {
@@ -103,7 +103,7 @@ def take_broadcast_account(
         "sent more than once": sum(len(copies) > 1 for copies in sent.values()),
         **{what: len(ids) for what, ids in wrong.items() if what != "archived"},
     }
-    return RecordAccount(counts=counts, wrong={what: ids for what, ids in wrong.items() if ids})
+    return RecordTally(counts=counts, wrong={what: ids for what, ids in wrong.items() if ids})
 
 
 def _address(person: str) -> str:
@@ -197,18 +197,18 @@ class _BroadcastDrill:
         return DrillProgress(count=count, published=count, sent=sent, arrivals=arrivals)
 
     def result(self, settled: bool, seconds: float) -> dict[str, Any]:
-        """Takes the account. All processes must have ended."""
+        """Takes the tally. All processes must have ended."""
         plan, evidence, faults = self._plan, self._evidence(), self._faults
         excluded = {*map(_address, self._excluded)}
         emails, webhooks = (
             replace(evidence, received=[e for e in evidence.received if e.channel == channel])
             for channel in ("email", "webhook")
         )
-        people = take_broadcast_account(self._wanted, excluded, self._cancelled, emails)
-        events = take_event_account(self._endpoints.wanted, webhooks)
-        account = people | events | compare_statuses([*self._parents], evidence, self._stores)
-        account |= unknown_reasons(evidence.records.values())
-        problems = [f"{len(ids)} {what}" for what, ids in account.wrong.items()]
+        people = take_broadcast_tally(self._wanted, excluded, self._cancelled, emails)
+        events = take_event_tally(self._endpoints.wanted, webhooks)
+        tally = people | events | compare_statuses([*self._parents], evidence, self._stores)
+        tally |= unknown_reasons(evidence.records.values())
+        problems = [f"{len(ids)} {what}" for what, ids in tally.wrong.items()]
         problems += [] if settled else ["not all messages left the queues"]
         arrivals = [each.at for each in evidence.received if each.accepted]
         recovered = [
@@ -220,12 +220,12 @@ class _BroadcastDrill:
             "run": plan.run,
             "passed": not problems,
             "problems": problems,
-            "account": {"faults during a fan-out": self._during_fan_outs, **account.counts},
+            "account": {"faults during a fan-out": self._during_fan_outs, **tally.counts},
             "recovery": recovery_dict(faults, recovered),
             "hosts": [],
             "faults": fault_list(faults, recovered, self._begun),
             "ended by themselves": list(self._site.processes.ended_by_themselves),
-            "wrong ids": {what: sorted(ids)[:MAX_IDS] for what, ids in account.wrong.items()},
+            "wrong ids": {what: sorted(ids)[:MAX_IDS] for what, ids in tally.wrong.items()},
             "count": plan.count,
             "rabbitmq": self._site.broker_version,
             "seconds": round(seconds, 1),

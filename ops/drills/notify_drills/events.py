@@ -1,4 +1,4 @@
-"""The tenants' endpoints and events of the drill ``broadcast``, and their account."""
+"""The tenants' endpoints and events of the drill ``broadcast``, and their tally."""
 
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
@@ -13,9 +13,9 @@ from notify.operations.tenants.endpoints import Endpoints
 from notify.operations.tenants.tenants import Tenants
 from notify.stores import Stores
 from notify.testing.sandbox import Received
-from notify_drills.account import RecordAccount
-from notify_drills.people_account import PeopleEvidence, excused_repeats
 from notify_drills.people_changes import AUTHOR
+from notify_drills.people_tally import PeopleEvidence, excused_repeats
+from notify_drills.tally import RecordTally
 
 _TENANTS: Final = ("acme", "globex")
 _ENDPOINTS: Final = tuple(f"ep{number}" for number in range(10))
@@ -61,9 +61,7 @@ class DrillEndpoints:
                 yield partial(self._client.send_event, tenant, _TYPE, id=event)
 
 
-def take_event_account(
-    wanted: Mapping[str, DrillEndpoint], evidence: PeopleEvidence
-) -> RecordAccount:
+def take_event_tally(wanted: Mapping[str, DrillEndpoint], evidence: PeopleEvidence) -> RecordTally:
     """The ``evidence`` must have only webhooks."""
     sent = evidence.deliveries
     wrong = {
@@ -81,7 +79,7 @@ def take_event_account(
     }
     counts = {"deliveries wanted": len(wanted), "deliveries received": len(sent)}
     counts |= {what: len(ids) for what, ids in wrong.items()}
-    return RecordAccount(counts=counts, wrong={what: ids for what, ids in wrong.items() if ids})
+    return RecordTally(counts=counts, wrong={what: ids for what, ids in wrong.items() if ids})
 
 
 def _is_for(endpoint: DrillEndpoint, request: Received) -> bool:

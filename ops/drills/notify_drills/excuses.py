@@ -62,7 +62,7 @@ class MissingMessage:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ExcuseAccount:
+class ExcuseTally:
     """The ids of all ``unseen`` unknown outcomes, and of everything that fails the drill."""
 
     unseen: frozenset[str]
@@ -71,12 +71,12 @@ class ExcuseAccount:
 
 def check_excuses(
     missing: Iterable[MissingMessage], faults: Sequence[Fault], slots: Mapping[str, int]
-) -> ExcuseAccount:
+) -> ExcuseTally:
     """``slots`` has the number of messages that the workers of each name can hold at once."""
     doubtful = [each for each in missing if not _is_excused(each, faults)]
     unseen = [each for each in doubtful if each.reason == Reason.UNKNOWN_OUTCOME]
     held = _held_at_faults([each for each in unseen if not each.resends], faults, slots)
-    return ExcuseAccount(
+    return ExcuseTally(
         unseen=frozenset(each.id for each in unseen),
         unexcused=frozenset(each.id for each in doubtful) - held,
     )

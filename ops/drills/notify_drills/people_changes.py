@@ -12,7 +12,7 @@ from notify.operations.people.people import People
 from notify.stores import Stores
 from notify.stores.directory.people import Choices, PersonUpdate
 from notify.stores.redis.durability import wait_until_durable
-from notify_drills.people_account import PeopleEvidence
+from notify_drills.people_tally import PeopleEvidence
 from notify_drills.people_traffic import CATEGORY, PlannedRun, RunCase, edited_files
 
 AUTHOR: Final = "drill"

@@ -18,22 +18,22 @@ from notify.stores import Stores
 from notify.stores.broker.management import Management
 from notify.stores.directory.people import Choices, PersonUpdate
 from notify.testing.sandbox import Answer
-from notify_drills.account import Arrival, Evidence, recoveries, unknown_reasons
-from notify_drills.people_account import (
+from notify_drills.people_changes import ALL_OFF, AUTHOR, PeopleChanges
+from notify_drills.people_tally import (
     LOST,
     UNRECORDED,
     PeopleEvidence,
     run_problems,
-    take_people_account,
+    take_people_tally,
 )
-from notify_drills.people_changes import ALL_OFF, AUTHOR, PeopleChanges
 from notify_drills.people_traffic import CATEGORY, PlannedRun, RunCase, people_traffic
 from notify_drills.plan import DrillPlan, Fault, PlannedFault
-from notify_drills.report import MAX_IDS, DrillScreen, fault_list, recovery_dict, save_account
+from notify_drills.report import MAX_IDS, DrillScreen, fault_list, recovery_dict, save_tally
 from notify_drills.run import open_letters
 from notify_drills.settling import POLL_SECONDS, DrillProgress, changed_records, wait_until_settled
 from notify_drills.site import DrillSite, start_site
 from notify_drills.status_evidence import compare_statuses
+from notify_drills.tally import Arrival, Evidence, recoveries, unknown_reasons
 from notify_drills.traffic import LONGEST_DELAY, TrafficItem, TrafficPublisher, delays
 
 _RECOVERY_TIMEOUT: Final = 300.0
@@ -72,12 +72,12 @@ def run_people_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> b
             screen.announce("queues: empty; stopping the processes" if settled else "giving up")
             site.processes.stop()
             facts = drill.result(settled, time.monotonic() - started)
-        screen.finish(facts, save_account(facts, directory))
+        screen.finish(facts, save_tally(facts, directory))
     return bool(facts["passed"])
 
 
 class _PeopleDrill:
-    """The phases of the drill, and what they observe for its account."""
+    """The phases of the drill, and what they observe for its tally."""
 
     def __init__(
         self, plan: DrillPlan, site: DrillSite, stores: Stores, screen: DrillScreen
@@ -186,12 +186,12 @@ class _PeopleDrill:
         return progress
 
     def result(self, settled: bool, seconds: float) -> dict[str, Any]:
-        """Takes the account. All processes must have ended."""
+        """Takes the tally. All processes must have ended."""
         plan, evidence = self._plan, self._evidence()
-        account = take_people_account(evidence)
-        account |= compare_statuses([run.id for run in self._runs], evidence, self._stores)
-        account |= unknown_reasons(evidence.records.values())
-        problems = [f"{len(ids)} {what}" for what, ids in account.wrong.items()]
+        tally = take_people_tally(evidence)
+        tally |= compare_statuses([run.id for run in self._runs], evidence, self._stores)
+        tally |= unknown_reasons(evidence.records.values())
+        problems = [f"{len(ids)} {what}" for what, ids in tally.wrong.items()]
         if not settled:
             problems.append("not all messages left the queues")
         recovered = _recoveries(self._runs, evidence)
@@ -200,13 +200,13 @@ class _PeopleDrill:
             "run": plan.run,
             "passed": not problems,
             "problems": problems,
-            "account": {**account.counts, "edits of the templates": self._changes.edits},
+            "account": {**tally.counts, "edits of the templates": self._changes.edits},
             "recovery": recovery_dict(evidence.faults, recovered),
             "hosts": [],
             "faults": fault_list(evidence.faults, recovered, self._begun),
             "publishes repeated": self._publisher.repeats,
             "ended by themselves": list(self._site.processes.ended_by_themselves),
-            "wrong ids": {what: sorted(ids)[:MAX_IDS] for what, ids in account.wrong.items()},
+            "wrong ids": {what: sorted(ids)[:MAX_IDS] for what, ids in tally.wrong.items()},
             "count": plan.count,
             "every": plan.every,
             "rate": plan.rate,

@@ -1,4 +1,4 @@
-"""The account of the drill receipts: what the sandbox said of each text, and what came of it."""
+"""The tally of the drill receipts: what the sandbox said of each text, and what came of it."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -8,11 +8,11 @@ from typing import Any
 from notify.core.lifecycle.receipts import DeliveryReceipt
 from notify.core.lifecycle.record import State
 from notify.testing.sandbox import RECEIPTS, PostedReceipt
-from notify_drills.account import RecordAccount
+from notify_drills.tally import RecordTally
 from notify_drills.traffic import ReceiptCase
 
 
-def take_receipt_account(
+def take_receipt_tally(
     cases: Mapping[str, ReceiptCase],
     *,
     posted: Sequence[PostedReceipt],
@@ -21,7 +21,7 @@ def take_receipt_account(
     callbacks: Sequence[Mapping[str, Any]],
     suppressed: Collection[str],
     open_letters: Collection[str | None],
-) -> RecordAccount:
+) -> RecordTally:
     """Compares each text with its case. All arguments name texts by their ids; nothing is excused.
 
     ``posted`` and ``callbacks`` come from the sandbox, the others from the archive and Redis.
@@ -60,4 +60,4 @@ def take_receipt_account(
         "callbacks": len(callbacks),
         "suppressions": len(suppressed),
     }
-    return RecordAccount(counts={**right, **totals}, wrong=dict(wrong))
+    return RecordTally(counts={**right, **totals}, wrong=dict(wrong))

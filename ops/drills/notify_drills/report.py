@@ -18,17 +18,17 @@ from rich.text import Text
 
 from notify.errors import NotifyError
 from notify.runtime.telemetry.logs import legible
-from notify_drills.account import (
-    Arrival,
-    DrillAccount,
-    Evidence,
-    RecordAccount,
-    host_recoveries,
-    recoveries,
-)
 from notify_drills.excuses import UNEXCUSED, UNSEEN
 from notify_drills.plan import RECOVERY_LIMITS, DrillPlan, Fault
 from notify_drills.replay import ReplayReport
+from notify_drills.tally import (
+    Arrival,
+    DrillTally,
+    Evidence,
+    RecordTally,
+    host_recoveries,
+    recoveries,
+)
 from notify_drills.traffic import TIMED_PRIORITIES, TrafficItem
 
 MAX_IDS: Final = 50
@@ -41,8 +41,8 @@ class DrillResult:
 
     plan: DrillPlan
     broker: str
-    account: DrillAccount
-    records: RecordAccount
+    tally: DrillTally
+    records: RecordTally
     evidence: Evidence
     begun: float
     seconds: float
@@ -56,7 +56,7 @@ class DrillResult:
     @property
     def problems(self) -> tuple[str, ...]:
         unsettled = () if self.settled else ("not all messages left the queues",)
-        missing = len(self.evidence.queues.keys() - self.account.published)
+        missing = len(self.evidence.queues.keys() - self.tally.published)
         unpublished = (f"{missing} never confirmed",) if missing else ()
         late = tuple(
             f"{name}: a hundredth took {p99(found):.1f} s or more"
@@ -67,7 +67,7 @@ class DrillResult:
         hosts = (line for each in host_recoveries(self.evidence) for line in each.problems)
         records = (f"{len(ids)} {what}" for what, ids in self.records.wrong.items())
         return (
-            *self.account.problems,
+            *self.tally.problems,
             *records,
             *unsettled,
             *unpublished,
@@ -87,7 +87,7 @@ class DrillResult:
             "run": plan.run,
             "passed": self.passed,
             "problems": list(self.problems),
-            "account": account_dict(self.account)
+            "account": tally_dict(self.tally)
             | dict(self.records.counts)
             | (self.replay.to_dict() if self.replay else {})
             | latencies_dict(self.latencies),
@@ -108,7 +108,7 @@ class DrillResult:
             "faults": fault_list(self.evidence.faults, times, self.begun),
             "publishes repeated": self.repeats,
             "ended by themselves": list(self.ended_by_themselves),
-            "wrong ids": wrong_ids(self.account)
+            "wrong ids": wrong_ids(self.tally)
             | {what: sorted(ids)[:MAX_IDS] for what, ids in self.records.wrong.items()},
             "count": len(self.evidence.queues) if plan.drill.three_hosts else plan.count,
             "every": plan.every,
@@ -120,7 +120,7 @@ class DrillResult:
         }
 
 
-def save_account(facts: Mapping[str, Any], directory: Path) -> Path:
+def save_tally(facts: Mapping[str, Any], directory: Path) -> Path:
     """Writes a drill's result below ``directory``, and returns the path. Raises ``NotifyError``."""
     path = directory / "accounts" / f"{facts['drill']}-{facts['run']}.json"
     try:
@@ -131,30 +131,30 @@ def save_account(facts: Mapping[str, Any], directory: Path) -> Path:
     return path
 
 
-def account_dict(account: DrillAccount) -> dict[str, Any]:
-    spare = {f"sent by the spare, {name}": n for name, n in account.by_spare.items()}
+def tally_dict(tally: DrillTally) -> dict[str, Any]:
+    spare = {f"sent by the spare, {name}": n for name, n in tally.by_spare.items()}
     return {
-        "published": len(account.published),
-        "sent once": len(account.once),
-        "sent more than once": account.repeated,
+        "published": len(tally.published),
+        "sent once": len(tally.once),
+        "sent more than once": tally.repeated,
         **spare,
-        "archived": dict(sorted(account.archived.items())),
-        "unknown": account.unknown,
-        UNSEEN: len(account.unseen),
-        "in flight at the faults": account.in_flight,
-        UNEXCUSED: len(account.unexcused),
-        "lost": len(account.lost),
+        "archived": dict(sorted(tally.archived.items())),
+        "unknown": tally.unknown,
+        UNSEEN: len(tally.unseen),
+        "in flight at the faults": tally.in_flight,
+        UNEXCUSED: len(tally.unexcused),
+        "lost": len(tally.lost),
     }
 
 
-def wrong_ids(account: DrillAccount) -> dict[str, list[str]]:
+def wrong_ids(tally: DrillTally) -> dict[str, list[str]]:
     """The ids to look into, by what is wrong: ``notify status ID`` and the logs tell more."""
     wrong = {
-        "lost": account.lost,
-        UNEXCUSED: account.unexcused,
-        "wrongly repeated": account.wrongly_repeated,
-        "wrongly archived": account.wrongly_archived,
-        "needlessly archived": account.needlessly_archived,
+        "lost": tally.lost,
+        UNEXCUSED: tally.unexcused,
+        "wrongly repeated": tally.wrongly_repeated,
+        "wrongly archived": tally.wrongly_archived,
+        "needlessly archived": tally.needlessly_archived,
     }
     return {name: sorted(ids)[:MAX_IDS] for name, ids in wrong.items() if ids}
 
@@ -239,7 +239,7 @@ def latencies_dict(groups: Mapping[str, Sequence[float]]) -> dict[str, Any]:
 class DrillScreen:
     """On a terminal: events above bars that grow. Elsewhere one line for each event.
 
-    ``as_json``: the account is one JSON document on standard output, and all else goes to
+    ``as_json``: the tally is one JSON document on standard output, and all else goes to
     standard error.
     """
 
@@ -309,7 +309,7 @@ class DrillScreen:
 
         table = Table("", "", box=None, pad_edge=False, show_header=False, title_justify="left")
         table.title = f"drill {facts['drill']} on RabbitMQ {facts['rabbitmq']}"
-        for name, value in account_lines(facts):
+        for name, value in tally_lines(facts):
             table.add_row(name, value)
         self._console.print(table)
 
@@ -320,11 +320,11 @@ class DrillScreen:
         self._console.print(f"the whole account: {saved}")
 
 
-def account_lines(facts: Mapping[str, Any]) -> list[tuple[str, str]]:
-    """The account for people, one row for each line of it."""
-    account = dict(facts["account"])
+def tally_lines(facts: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """The tally for people, one row for each line of it."""
+    tally = dict(facts["account"])
     rows: list[tuple[str, str]] = []
-    for name, value in account.items():
+    for name, value in tally.items():
         if name == "archived":
             rows += [(f"archived: {reason}", str(n)) for reason, n in value.items()]
         else:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from notify.core.lifecycle.record import Result
-from notify_drills.account import RecordAccount
+from notify_drills.tally import RecordTally
 
 NOT_REACHED: Final = "reported as reached, but nothing was received"
 REACHED: Final = "received, but not reported as reached"
@@ -44,9 +44,9 @@ class ObservedResult:
         return None if is_final or is_unconfirmed else UNDECIDED
 
 
-def take_result_account(
+def take_result_tally(
     runs: Collection[ObservedResult], broadcasts: Mapping[str, int]
-) -> RecordAccount:
+) -> RecordTally:
     """``broadcasts`` has, by id, the number of people that each one's status counts as reached."""
     wrong: dict[str, list[str]] = {}
     for run in runs:
@@ -57,4 +57,4 @@ def take_result_account(
         if counted != sum(each.startswith(f"{id}:") for each in reached):
             wrong.setdefault(MISCOUNTED, []).append(id)
     counts = {"results compared": len(runs), "results that are reached": len(reached)}
-    return RecordAccount(counts=counts, wrong=wrong)
+    return RecordTally(counts=counts, wrong=wrong)

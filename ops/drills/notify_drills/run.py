@@ -17,27 +17,18 @@ from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from notify.stores.archive.records import RecordStore
 from notify.stores.broker.management import Management
 from notify.testing.sandbox import read_record
-from notify_drills.account import (
-    Arrival,
-    Evidence,
-    OpenLetter,
-    RecordAccount,
-    take_account,
-    take_record_account,
-    unknown_reasons,
-)
 from notify_drills.faults import FaultThread, noisy_record
 from notify_drills.hosts import DrillHosts
 from notify_drills.plan import AT_ONCE, DrillPlan, Fault, FaultKind
 from notify_drills.power_loss import lose_power
-from notify_drills.receipts import take_receipt_account
+from notify_drills.receipts import take_receipt_tally
 from notify_drills.replay import ReplayReport, replay
 from notify_drills.report import (
     DrillResult,
     DrillScreen,
     latencies,
     latencies_of_others,
-    save_account,
+    save_tally,
 )
 from notify_drills.settling import POLL_SECONDS, DrillProgress, changed_records, wait_until_settled
 from notify_drills.site import (
@@ -49,6 +40,15 @@ from notify_drills.site import (
     start_three_hosts,
 )
 from notify_drills.stopping import Stop, Stopper, sent_after_stop
+from notify_drills.tally import (
+    Arrival,
+    Evidence,
+    OpenLetter,
+    RecordTally,
+    take_record_tally,
+    take_tally,
+    unknown_reasons,
+)
 from notify_drills.threads import DrillThread
 from notify_drills.traffic import (
     LONGEST_DELAY,
@@ -60,7 +60,7 @@ from notify_drills.traffic import (
     traffic,
     urgent_traffic,
 )
-from notify_drills.usage_account import take_usage_account
+from notify_drills.usage_tally import take_usage_tally
 
 _OPEN: Final = DeadLetterFilter(state="open", limit=None)
 _UNKNOWN: Final = replace(_OPEN, reason=Reason.UNKNOWN_OUTCOME)
@@ -93,7 +93,7 @@ def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
             result = run.result(time.monotonic() - started)
 
         facts = result.to_dict()
-        screen.finish(facts, save_account(facts, directory))
+        screen.finish(facts, save_tally(facts, directory))
     return result.passed
 
 
@@ -239,7 +239,7 @@ class _DrillRun:
         self._last_faults.append(lose_power(site, sent, publisher))
 
     def result(self, seconds: float) -> DrillResult:
-        """Takes the account; all processes must have ended."""
+        """Takes the tally; all processes must have ended."""
         items = [item for each in self._publishers for item in each.items]
         arrivals, faults = self._read_arrivals(items), self._faults()
         evidence = self._evidence(items, arrivals, faults)
@@ -250,8 +250,8 @@ class _DrillRun:
         return DrillResult(
             plan=self._plan,
             broker=self._site.broker_version,
-            account=take_account(evidence),
-            records=unknown_reasons(records) | checked | take_usage_account(self._records),
+            tally=take_tally(evidence),
+            records=unknown_reasons(records) | checked | take_usage_tally(self._records),
             evidence=evidence,
             begun=self._begun,
             seconds=seconds,
@@ -305,7 +305,7 @@ class _DrillRun:
         if self._plan.drill.noisy:
             return latencies_of_others(items, begun, arrivals, evidence.faults)
         if self._hosts:
-            # What was archived may never arrive; the account answers for those.
+            # What was archived may never arrive; the tally answers for those.
             untimed = {*evidence.scheduled, *(letter.id for letter in evidence.letters)}
             urgent = {item.id for item in items if item.priority == "urgent"} - untimed
             return {"urgent": latencies({id: evidence.begun[id] for id in urgent}, arrivals)}
@@ -321,15 +321,15 @@ class _DrillRun:
 
     def _check_records(
         self, items: Sequence[TrafficItem], evidence: Evidence, records: list[tuple[str, State]]
-    ) -> RecordAccount:
+    ) -> RecordTally:
         if self._stopper:
             return self._check_stops(evidence, records, self._stopper.stops)
         if not self._plan.drill.receipts:
-            return take_record_account(evidence, records)
+            return take_record_tally(evidence, records)
         with Stores(self._site.settings) as stores:
             suppressed = {item.id for item in items if stores.suppressions.get("sms", item.address)}
         sandbox = self._site.gateways.sandbox
-        return take_receipt_account(
+        return take_receipt_tally(
             self._cases,
             posted=sandbox.receipts(),
             stored={
@@ -344,9 +344,9 @@ class _DrillRun:
 
     def _check_stops(
         self, evidence: Evidence, records: list[tuple[str, State]], stops: Mapping[str, Stop]
-    ) -> RecordAccount:
+    ) -> RecordTally:
         """Also checks that following the archive's changes has shown each record's final state."""
-        account = take_record_account(evidence, records)
+        tally = take_record_tally(evidence, records)
         self._states.update(self._changes(self._last_change)[0])
         deadline = max(each.send.deadline for each in self._site.settings.channels.values())
         wrong = {
@@ -355,9 +355,9 @@ class _DrillRun:
             ),
             "missed by changed_after": [id for id, end in records if self._states.get(id) != end],
         }
-        return RecordAccount(
-            counts={**account.counts, "cancelled or opted out": len(stops)},
-            wrong={**account.wrong, **{what: ids for what, ids in wrong.items() if ids}},
+        return RecordTally(
+            counts={**tally.counts, "cancelled or opted out": len(stops)},
+            wrong={**tally.wrong, **{what: ids for what, ids in wrong.items() if ids}},
         )
 
     def _threads(self) -> list[DrillThread]:

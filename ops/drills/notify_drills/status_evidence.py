@@ -1,4 +1,4 @@
-"""Collects what Notify reports after a drill, for ``status_account`` and ``result_comparison``.
+"""Collects what Notify reports after a drill, for ``status_tally`` and ``result_comparison``.
 
 A lookup takes several queries, so most states come from the archive's records, as in a list. The
 real lookup is used for the families, and for whatever has no final record.
@@ -22,11 +22,11 @@ from notify.lookup.status_report import status_facts
 from notify.lookup.story import Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
-from notify_drills.account import LATE_LOG, RecordAccount
-from notify_drills.people_account import LEASE, PeopleEvidence
+from notify_drills.people_tally import LEASE, PeopleEvidence
 from notify_drills.people_traffic import RunCase
-from notify_drills.result_comparison import ObservedResult, take_result_account
-from notify_drills.status_account import ObservedFamily, ObservedStatus, take_status_account
+from notify_drills.result_comparison import ObservedResult, take_result_tally
+from notify_drills.status_tally import ObservedFamily, ObservedStatus, take_status_tally
+from notify_drills.tally import LATE_LOG, RecordTally
 
 # Of the families whose members are all accounted for, so many are looked up.
 _SAMPLE: Final = 200
@@ -35,7 +35,7 @@ _UNFINISHED: Final = (None, State.SENDING, *PENDING_STATES)
 
 def compare_statuses(
     parents: Sequence[str], evidence: PeopleEvidence, stores: Stores
-) -> RecordAccount:
+) -> RecordTally:
     """Judges every record, and the families of these ``parents``. Raises ``Unavailable``."""
     with Schedules(stores.settings) as schedules:
         read = partial(look_up, stores=stores, schedules=schedules)
@@ -44,12 +44,12 @@ def compare_statuses(
         families = [
             observe_family(read(id), members[id])
             for id in parents
-            if id in sample or not all(each.is_accounted_for for each in members[id])
+            if id in sample or not all(each.is_settled for each in members[id])
         ]
         stored = evidence.records.values()
         broadcasts = {e.id: count_reached(read(e.id)) for e in stored if e.kind is Kind.BROADCAST}
-    results = take_result_account([*_observe_results(statuses, evidence)], broadcasts)
-    return take_status_account(statuses, families) | results
+    results = take_result_tally([*_observe_results(statuses, evidence)], broadcasts)
+    return take_status_tally(statuses, families) | results
 
 
 def count_reached(broadcast: Story) -> int:
@@ -152,7 +152,7 @@ def _is_in_doubt(source: NotificationRecord | Story, evidence: PeopleEvidence) -
 
 
 def _may_have_lost_its_end(member: ObservedStatus, parent: str, evidence: PeopleEvidence) -> bool:
-    """Redis loses its last outcomes when it is killed. The drill's own account finds lost sends."""
+    """Redis loses its last outcomes when it is killed. The drill's own tally finds lost sends."""
     last_kill = max((each.struck for each in evidence.redis_kills), default=-inf)
     is_open = member.state in _UNFINISHED and not member.arrived
     return is_open and evidence.begun.get(parent, 0) < last_kill

@@ -11,7 +11,7 @@ from notify.config import Settings
 from notify.errors import ShardUnavailable, Unavailable
 from notify.operations.cancelling.by_id import cancel_id
 from notify.stores import Stores
-from notify_drills.account import Arrival
+from notify_drills.tally import Arrival
 from notify_drills.threads import DrillThread
 from notify_drills.traffic import TrafficItem
 

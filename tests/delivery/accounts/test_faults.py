@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.stores.limits import ProviderAccount
+from notify.stores.limits import ProviderRef
 from tests.delivery.accounts.site import (
     CLINICS,
     ONLY_NUMBER,
@@ -122,9 +122,7 @@ def test_the_channel_is_never_paused_but_the_shared_providers_outage_pages(site)
     site.vendors.failures[PLATFORM] = OUTAGE
     assert [site.send() for _ in range(11)][-2:] == ["temporary", "no provider"]
     assert (site.send("c1"), site.paging()) == ("sent", ["platform"])
-    site.stores.limits.set_mode(
-        ProviderAccount(channel="sms", provider="clinics"), "disabled", by=""
-    )
+    site.stores.limits.set_mode(ProviderRef(channel="sms", provider="clinics"), "disabled", by="")
     site.worker.providers.health.report()
     assert [site.send(each) for each in ("c1", None)] == ["no provider"] * 2
 

@@ -13,7 +13,7 @@ from notify.core.outcomes import Accepted, FaultScope, Reason, TemporaryFailure
 from notify.delivery.results import PauseQueue
 from notify.lookup.status import look_up
 from notify.stores import Stores
-from notify.stores.limits import ProviderAccount
+from notify.stores.limits import ProviderRef
 from notify.worker.assembly import PipelineFactory
 from notify.worker.process import adoptable
 from tests.support.deployment import new_archive, sms
@@ -123,7 +123,7 @@ class Site:
         return self.stores.limits.states("sms", [name])[name]
 
     def set_mode(self, name, mode):
-        self.stores.limits.set_mode(ProviderAccount(channel="sms", provider=name), mode, by="Ada")
+        self.stores.limits.set_mode(ProviderRef(channel="sms", provider=name), mode, by="Ada")
         self.wait()
 
     def consuming(self, priority):

@@ -15,7 +15,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.delivery.health import Consuming
-from notify.stores.limits import ProviderAccount
+from notify.stores.limits import ProviderRef
 from tests.delivery.isolation.site import (
     CLOSED_PORT,
     NEWS,
@@ -58,7 +58,7 @@ def test_an_attempt_keeps_its_share_only_if_the_provider_may_have_accepted_it(
     began = site.now
     for priority in ("normal", "urgent"):
         site.send(priority, fails=failure, body="x" * 200)
-    account = ProviderAccount(channel="sms", provider="a")
+    account = ProviderRef(channel="sms", provider="a")
     used = site.stores.limits.quotas_used(account, site.settings.channel("sms").providers[0].limits)
     assert [*used.values(), site.state().daily_used] == [counted] * 3
     assert site.state().in_flight == 0

@@ -22,7 +22,7 @@ from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import Suppressed
 from notify.errors import LedgerUnavailable
 from notify.formats.recipients.routes import Route
-from notify.stores.limits import Denied, Granted, ProviderAccount, ProviderState, Sample
+from notify.stores.limits import Denied, Granted, ProviderRef, ProviderState, Sample
 from notify.stores.limits.streak_lines import Results, Success
 from notify.stores.redis.connection import Command
 from tests.support.deployment import sms
@@ -50,19 +50,15 @@ class Scripted:
         self.asked = 0
         self.away = False
 
-    def reserve(self, account: ProviderAccount, limits: Any, **_: Any) -> Granted | Denied:
+    def reserve(self, account: ProviderRef, limits: Any, **_: Any) -> Granted | Denied:
         self.check()
         script = self.answers.get(account.provider, [])
         return script.pop(0) if script else granted()
 
-    def release(
-        self, account: ProviderAccount, taken: Granted, limits: Any, *, unused: bool
-    ) -> None:
+    def release(self, account: ProviderRef, taken: Granted, limits: Any, *, unused: bool) -> None:
         self.released.append((account.provider, unused))
 
-    def slow_down(
-        self, account: ProviderAccount, limits: Any, *, retry_after: float | None
-    ) -> None:
+    def slow_down(self, account: ProviderRef, limits: Any, *, retry_after: float | None) -> None:
         self.slowed.append((account.provider, retry_after))
 
     def report(
@@ -72,7 +68,7 @@ class Scripted:
         self.reported.append(samples)
         return {name: self.states.get(name, ProviderState()) for name in settings}
 
-    def take_trial_permit(self, account: ProviderAccount, owner: str, seconds: float) -> bool:
+    def take_trial_permit(self, account: ProviderRef, owner: str, seconds: float) -> bool:
         self.asked += 1
         return self.probes[account.provider]
 
@@ -80,7 +76,7 @@ class Scripted:
         self.check()
 
     def release_commands(
-        self, account: ProviderAccount, taken: Granted, limits: Any, *, unused: bool, optional: bool
+        self, account: ProviderRef, taken: Granted, limits: Any, *, unused: bool, optional: bool
     ) -> list[Command[Any]]:
         return [Command("release", account.provider, unused, optional)]
 

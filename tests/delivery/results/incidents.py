@@ -6,7 +6,7 @@ Each function plays one. The table judges the messages that ``watched`` sends.
 import itertools
 from datetime import timedelta
 
-from notify.stores.limits import ProviderAccount
+from notify.stores.limits import ProviderRef
 from tests.delivery.results.cases import ABROAD, FAR_AWAY, HOME
 from tests.delivery.results.vendors import CLOSED_PORT, NO_RESPONSE, Accept, Http, Slow
 
@@ -246,6 +246,6 @@ def new_account(site):
     respond(site, Accept(30002))
     send(site, 6)
     respond(site, Accept())
-    site.stores.limits.set_mode(ProviderAccount(channel="sms", provider="main"), "enabled", by="")
+    site.stores.limits.set_mode(ProviderRef(channel="sms", provider="main"), "enabled", by="")
     site.run(10)
     watched(site, 3)

@@ -8,7 +8,7 @@ from notify.config import BreakerSettings
 from notify.delivery.routes import find_route
 from notify.formats.recipients.routes import Route, calling_code
 from notify.lookup.advice import advise
-from notify.stores.limits import ProviderAccount
+from notify.stores.limits import ProviderRef
 from notify.stores.limits.evidence import FailureKind
 from notify.stores.limits.provider_health import conditions_of
 from notify.stores.limits.streak_lines import MOST_FAILURES, Failure, Results, Success, keys_of
@@ -442,7 +442,7 @@ def report(site, *failures, successes=()):
         results.fail(Failure(id, now - age, now, now, kind, "a\tb\nc", route, recipient))
     for route, age in successes:
         results.succeed(route, Success(now - age, now - age), of_receipts=True)
-    account = ProviderAccount(channel=site.channel, provider="main")
+    account = ProviderRef(channel=site.channel, provider="main")
     site.stores.limits.add_results(account, results)
 
 
@@ -457,7 +457,7 @@ def test_bounces_count_only_once_the_account_has_reported_a_delivery(start):
 def test_late_receipts_from_before_enabling_begin_no_streak(start):
     site, route = start(), Route("", "+49")
     report(site, *[(route, FailureKind.BLAMED, 10)] * 5)
-    site.stores.limits.set_mode(ProviderAccount(channel="sms", provider="main"), "enabled", by="")
+    site.stores.limits.set_mode(ProviderRef(channel="sms", provider="main"), "enabled", by="")
     report(site, *[(route, FailureKind.BLAMED, 10_000)] * 5)
     assert flags(site) == (False, False)
 
@@ -488,7 +488,7 @@ def test_many_failed_routes_hide_neither_the_receipts_nor_the_start_of_a_streak(
 def test_a_clock_that_is_put_back_hides_no_failure(start):
     site = start()
     site.elapsed += 7200
-    account, now = ProviderAccount(channel="sms", provider="main"), site.stores.limits.instant()
+    account, now = ProviderRef(channel="sms", provider="main"), site.stores.limits.instant()
     site.stores.limits.add_results(account, Results({(Route("", "+49"), False): Success(now, now)}))
     site.elapsed -= 7200
     fail(site, Http(403, 10001))

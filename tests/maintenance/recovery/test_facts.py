@@ -6,7 +6,7 @@ import pytest
 
 from notify.formats.recipients import hash_recipient
 from notify.stores.archive.fact_purge import purge_facts
-from notify.stores.limits import ProviderAccount
+from notify.stores.limits import ProviderRef
 from tests.maintenance.recovery.backed_up_site import site
 from tests.support.archive.databases import on_sqlite
 from tests.support.directory.erasing import NUMBER
@@ -18,7 +18,7 @@ KEY = hash_recipient("sms", NUMBER)
 
 
 def set_mode(site, name, mode, seconds=None):
-    account = ProviderAccount(channel="sms", provider=name)
+    account = ProviderRef(channel="sms", provider=name)
     site.limits.set_mode(account, mode, by="ada", until_seconds=seconds)
 
 

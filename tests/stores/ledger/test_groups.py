@@ -13,7 +13,7 @@ from notify.errors import LedgerUnavailable
 from notify.stores.ledger import Claimed, Ledger
 from notify.stores.ledger.claims import Busy
 from notify.stores.ledger.stream import RecordStream
-from notify.stores.limits import Granted, Limits, ProviderAccount
+from notify.stores.limits import Granted, Limits, ProviderRef
 from notify.stores.redis.connection import SharedRedis
 from tests.support import looping
 from tests.support.redis.ledger_driver import ID, LedgerDriver, for_id
@@ -22,7 +22,7 @@ from tests.support.redis.replicas import primary, start  # noqa: F401
 
 pytestmark = pytest.mark.redis
 
-ACCOUNT = ProviderAccount(channel="sms", provider="texts")
+ACCOUNT = ProviderRef(channel="sms", provider="texts")
 STATES = ["absent", "sending", "expired", "sent", "waiting", "waiting!", "dead", "unknown!"]
 
 

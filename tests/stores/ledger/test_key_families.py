@@ -42,7 +42,7 @@ from notify.stores.ledger.fan_outs import FanOuts
 from notify.stores.ledger.places import Place, Stage
 from notify.stores.ledger.runs import FixedStep, Runs, RunState
 from notify.stores.ledger.stream import RecordStream
-from notify.stores.limits import CapWindow, Limits, ProviderAccount, Sample
+from notify.stores.limits import CapWindow, Limits, ProviderRef, Sample
 from notify.stores.losses.archivers import ArchiverNote, ArchiverNotes
 from notify.stores.losses.queue_losses import QueueLossNotes
 from notify.stores.redis.connection import SharedRedis
@@ -58,7 +58,7 @@ from tests.support.stored_state import families_in_source, undocumented
 
 pytestmark = pytest.mark.redis
 
-ACCOUNT = ProviderAccount(channel="email", provider="relay")
+ACCOUNT = ProviderRef(channel="email", provider="relay")
 URL = "https://shop.example/hook"
 OWNER = "owner"
 """The id or name under which the existing keys were written."""

@@ -6,10 +6,10 @@ from typing import Any
 import redis
 
 from notify.config import BreakerSettings, LimitSettings
-from notify.stores.limits import Denied, Granted, Limits, ProviderAccount, ProviderState, Sample
+from notify.stores.limits import Denied, Granted, Limits, ProviderRef, ProviderState, Sample
 from notify.stores.redis.connection import SharedRedis
 
-SMS = ProviderAccount(channel="sms", provider="texts")
+SMS = ProviderRef(channel="sms", provider="texts")
 # In the middle of a bucket of every ring.
 START = 1_800_000_000.5
 

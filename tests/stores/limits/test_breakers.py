@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from notify.config import BreakerSettings
-from notify.stores.limits import Limits, ProviderAccount, ProviderState, Sample
+from notify.stores.limits import Limits, ProviderRef, ProviderState, Sample
 from notify.stores.redis.connection import SharedRedis
 from tests.stores.limits.driver import SMS, START, Clock, LimitsDriver
 
@@ -290,6 +290,6 @@ def test_one_of_twenty_threads_gets_the_probe(limits: Limits) -> None:
 def test_accounts_are_told_apart(driver: LimitsDriver) -> None:
     report(driver, failed(10))
     driver.clock.pass_(10)
-    other = ProviderAccount(channel="email", provider="texts")
+    other = ProviderRef(channel="email", provider="texts")
     assert not driver.limits.take_trial_permit(other, "me", 5)
     assert driver.limits.take_trial_permit(SMS, "me", 5)

@@ -1,7 +1,7 @@
 """What a drill has observed, to test its account with."""
 
-from notify_drills.account import Arrival, Evidence, OpenLetter
 from notify_drills.plan import Fault, FaultKind
+from notify_drills.tally import Arrival, Evidence, OpenLetter
 
 DELAY = 0.4
 QUEUES = {

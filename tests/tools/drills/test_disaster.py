@@ -7,13 +7,6 @@ import pytest
 
 from notify.errors import UsageError
 from notify.testing.sandbox import Received
-from notify_drills.disaster.account import (
-    KEPT,
-    REMOVED,
-    RoundEvidence,
-    take_round_account,
-    take_second_account,
-)
 from notify_drills.disaster.mistakes import OperatorStep, draw_mistakes
 from notify_drills.disaster.runbook import DrillOperator
 from notify_drills.disaster.sequences import (
@@ -21,7 +14,14 @@ from notify_drills.disaster.sequences import (
     SequenceCase,
     SequenceEvidence,
     StartsAt,
-    take_sequence_account,
+    take_sequence_tally,
+)
+from notify_drills.disaster.tally import (
+    KEPT,
+    REMOVED,
+    RoundEvidence,
+    take_round_tally,
+    take_second_tally,
 )
 from notify_drills.disaster.traffic import Case, Fate, Phase, WaitsIn, disaster_cases
 from notify_drills.excuses import UNSEEN
@@ -43,7 +43,7 @@ def verdict(loss, received, statuses, **more):
     evidence = RoundEvidence(
         loss=Loss(loss), lost_at=LOST_AT, received=received, statuses=statuses, **more
     )
-    return ", ".join(take_round_account(evidence).wrong)
+    return ", ".join(take_round_tally(evidence).wrong)
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def sequence_verdict(loss, starts, started, ended, times=(), recovered=None, ack
         acknowledged_at={case: acknowledged_at},
         unconsumed=[(LOST_AT, LOST_AT)],
     )
-    return ", ".join(take_sequence_account(evidence).wrong)
+    return ", ".join(take_sequence_tally(evidence).wrong)
 
 
 @pytest.mark.parametrize(
@@ -217,8 +217,8 @@ def test_carelessness_excuses_only_what_no_store_knew(loss, times, wrong):
 def test_a_careless_operator_can_make_a_queued_sms_unknown_which_is_counted(loss):
     case = Case(wait=WaitsIn.QUEUE, phase=Phase.AFTER, fate=Fate.WAITS, owner=1)
     facts = {"received": [arrival(KEPT, LATE)], "statuses": {case: UNKNOWN}, "careless": True}
-    account = take_round_account(RoundEvidence(loss=loss, lost_at=LOST_AT, **facts))
-    assert (account.wrong, account.counts[UNSEEN]) == ({}, 1)
+    tally = take_round_tally(RoundEvidence(loss=loss, lost_at=LOST_AT, **facts))
+    assert (tally.wrong, tally.counts[UNSEEN]) == ({}, 1)
 
 
 def test_a_second_loss_must_bring_nothing_back():
@@ -229,7 +229,7 @@ def test_a_second_loss_must_bring_nothing_back():
     texts = sent.text, erased.text, opted_out.text, late.text, KEPT
     received = [arrival(sent.text, EARLY), *(arrival(each, LATE) for each in texts)]
     evidence = RoundEvidence(loss=Loss.REDIS, lost_at=LOST_AT, received=received, statuses={})
-    wrong = take_second_account(evidence, [sent, erased, late], [opted_out]).wrong
+    wrong = take_second_tally(evidence, [sent, erased, late], [opted_out]).wrong
     assert [*wrong.values()] == [[sent.id], [erased.id], [opted_out.id], [KEPT]]
 
 
@@ -258,12 +258,12 @@ def test_a_site_recovers_from_each_loss(setting, tmp_path, postgres):
     loss, *on = setting.split()
     with postgres.database(empty=True) as url:
         options = ["--cluster"] * ("cluster" in on) + ["--archive", url] * ("postgresql" in on)
-        account = run("disaster", tmp_path, "--lose", loss, *options)["account"]
+        tally = run("disaster", tmp_path, "--lose", loss, *options)["account"]
     stopped = sum(each.is_stopped for each in disaster_cases())
-    assert account[f"{loss}: stayed cancelled or erased"] == stopped
-    assert account[f"{loss}: waiting at the loss"] > 0
-    assert account[f"{loss}: steps arrived once"] > 0
-    assert account[f"{loss}: steps stayed cancelled or erased"] > 0
+    assert tally[f"{loss}: stayed cancelled or erased"] == stopped
+    assert tally[f"{loss}: waiting at the loss"] > 0
+    assert tally[f"{loss}: steps arrived once"] > 0
+    assert tally[f"{loss}: steps stayed cancelled or erased"] > 0
 
 
 @drill

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from notify_drills.account import take_account
 from notify_drills.excuses import UNEXCUSED, UNSEEN, MissingMessage, check_excuses
 from notify_drills.plan import FaultKind
-from notify_drills.report import account_dict, wrong_ids
+from notify_drills.report import tally_dict, wrong_ids
+from notify_drills.tally import take_tally
 from tests.tools.drills.evidence import GOOD, arrival_of, fault, letter
 
 WORKER = "sms-normal"
@@ -18,10 +18,10 @@ KILLS = [fault(queue=WORKER, at=at) for at in (85.0, 95.0, 105.0)]
 OUTAGE = [fault(FaultKind.PROVIDER_OUTAGE)]
 
 
-def account(reason, **facts):
+def tally(reason, **facts):
     """The account of one SMS that was published at 80, and archived at 110."""
     usual = {"published": ["text"], "begun": {"text": 80.0}, "arrivals": [], "faults": []}
-    return take_account(replace(GOOD, letters=[letter("text", reason)], **usual | facts))
+    return take_tally(replace(GOOD, letters=[letter("text", reason)], **usual | facts))
 
 
 @pytest.mark.parametrize(
@@ -38,9 +38,9 @@ def account(reason, **facts):
     ],
 )
 def test_an_excuse_needs_each_of_its_facts(reason, facts):
-    assert not account(reason, **facts).unexcused
+    assert not tally(reason, **facts).unexcused
     for name in facts:
-        found = account(reason, **{key: each for key, each in facts.items() if key != name})
+        found = tally(reason, **{key: each for key, each in facts.items() if key != name})
         assert f"1 {UNEXCUSED}" in found.problems
 
 
@@ -57,13 +57,13 @@ def test_an_excuse_needs_each_of_its_facts(reason, facts):
     ],
 )
 def test_these_are_no_excuses(reason, facts):
-    assert wrong_ids(account(reason, **facts)) == {UNEXCUSED: ["text"]}
+    assert wrong_ids(tally(reason, **facts)) == {UNEXCUSED: ["text"]}
 
 
 def test_an_unseen_unknown_outcome_is_counted_even_if_it_is_excused():
-    rows = account_dict(account(UNKNOWN, faults=KILLS, slots={WORKER: 1}))
+    rows = tally_dict(tally(UNKNOWN, faults=KILLS, slots={WORKER: 1}))
     assert (rows[UNSEEN], rows[UNEXCUSED]) == (1, 0)
-    assert account_dict(account(UNKNOWN, arrivals=[CUT]))[UNSEEN] == 0
+    assert tally_dict(tally(UNKNOWN, arrivals=[CUT]))[UNSEEN] == 0
 
 
 def excused(lives, faults):

@@ -27,10 +27,10 @@ def test_nothing_is_lost_when_one_host_is_killed_and_another_is_cut_off(tmp_path
     assert done.returncode == 0, done.stderr + done.stdout
 
     facts = json.loads(done.stdout)
-    account, (killed, cut) = facts["account"], facts["hosts"]
-    assert account["published"] == facts["count"] > 1000
-    assert (account["lost"], facts["wrong ids"]) == (0, {})
-    assert account["unknown"] <= account["in flight at the faults"]
+    tally, (killed, cut) = facts["account"], facts["hosts"]
+    assert tally["published"] == facts["count"] > 1000
+    assert (tally["lost"], facts["wrong ids"]) == (0, {})
+    assert tally["unknown"] <= tally["in flight at the faults"]
     assert (killed["fault"], cut["fault"]) == ("host-kill", "host-cut")
     assert killed["host"] != cut["host"]
     # No failover takes less than the three seconds for which the sentinels wait.

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from notify_drills.account import Arrival
 from notify_drills.plan import DrillPlan, Fault, FaultKind
 from notify_drills.report import latencies_of_others, p99
+from notify_drills.tally import Arrival
 from notify_drills.traffic import MISBEHAVIOURS, traffic
 from tests.tools.drills.running import run
 
@@ -59,7 +59,7 @@ def test_only_those_for_others_are_timed_from_the_first_publish_to_the_first_arr
 @pytest.mark.usefixtures("given_servers")
 @pytest.mark.promise
 def test_receivers_in_trouble_hold_up_no_other(tmp_path: Path) -> None:
-    account = run("noisy-receiver", tmp_path, "--count", "800")["account"]
-    assert (account["sent once"], account["lost"]) == (800, 0)
-    assert account["others, urgent: p99 s"] < 1
-    assert account["others, normal: p99 s"] < 1
+    tally = run("noisy-receiver", tmp_path, "--count", "800")["account"]
+    assert (tally["sent once"], tally["lost"]) == (800, 0)
+    assert tally["others, urgent: p99 s"] < 1
+    assert tally["others, normal: p99 s"] < 1

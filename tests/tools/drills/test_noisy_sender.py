@@ -7,7 +7,6 @@ from types import SimpleNamespace
 import pytest
 
 from notify.config import load_settings
-from notify_drills.noisy_sender.account import PhaseEvidence, take_phase_account
 from notify_drills.noisy_sender.scenario import (
     NOISY_FILES,
     SENDER_RATE,
@@ -15,6 +14,7 @@ from notify_drills.noisy_sender.scenario import (
     phases,
     quiet_traffic,
 )
+from notify_drills.noisy_sender.tally import PhaseEvidence, take_phase_tally
 from notify_drills.noisy_sender.vendor_queue import departures
 from notify_drills.plan import DRILLS
 from notify_drills.site import write_config
@@ -31,7 +31,7 @@ def problems(phase, queue="urgent sms", waits=(0.1,), **facts):
     arrivals = [(at_provider(item.address), 100 + wait) for wait in waits]
     facts.setdefault("opened", phase.opens.split())
     evidence = PhaseEvidence(phase=phase, begun={item: 100}, arrivals=arrivals, **facts)
-    return [each.removesuffix(f" ({phase.name})") for each in take_phase_account(evidence).wrong]
+    return [each.removesuffix(f" ({phase.name})") for each in take_phase_tally(evidence).wrong]
 
 
 @pytest.mark.parametrize(

@@ -9,10 +9,10 @@ import pytest
 
 from notify.errors import UsageError
 from notify.stores.archive import DeadLetterStore
-from notify_drills.account import RecordAccount, take_account
 from notify_drills.plan import DRILLS, DrillPlan
 from notify_drills.replay import ReplayReport, expected
 from notify_drills.report import DrillResult
+from notify_drills.tally import RecordTally, take_tally
 from notify_drills.traffic import traffic
 from tests.support.archive.dead_letters import dead
 from tests.tools.drills.command import invoke_drill
@@ -59,10 +59,10 @@ def test_what_is_wrong_is_said(changes: dict[str, Any], message: str) -> None:
 
 def test_urgent_ones_are_not_held_up() -> None:
     result = DrillResult(
-        records=RecordAccount(counts={}, wrong={}),
+        records=RecordTally(counts={}, wrong={}),
         plan=PLAN,
         broker="4.3.0",
-        account=take_account(EVIDENCE),
+        tally=take_tally(EVIDENCE),
         evidence=EVIDENCE,
         begun=90.0,
         seconds=60.0,
@@ -88,13 +88,13 @@ def test_exactly_the_right_ones_are_sent_again(tmp_path: Path, archive_url: str)
     arguments = ["outage-replay", "--data", str(tmp_path), "--json", *options]
     done = invoke_drill(arguments, catch_exceptions=False)
     facts = json.loads(done.stdout)
-    account = facts["account"]
+    tally = facts["account"]
     # How long urgent ones take on a busy machine is no matter of this test.
     assert [each for each in facts["problems"] if "urgent" not in each] == []
-    assert account["sent again"] == COUNT * 3 // 5
-    urgent = account["published"] - COUNT
-    assert account["sent once"] == account["sent again"] + urgent
-    assert account["archived"] == {"expired": 20, "refused": 40, "unknown_outcome": 20}
+    assert tally["sent again"] == COUNT * 3 // 5
+    urgent = tally["published"] - COUNT
+    assert tally["sent once"] == tally["sent again"] + urgent
+    assert tally["archived"] == {"expired": 20, "refused": 40, "unknown_outcome": 20}
 
 
 def test_an_archive_in_which_something_is_is_refused(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from notify_drills.result_comparison import (
     REACHED,
     UNDECIDED,
     ObservedResult,
-    take_result_account,
+    take_result_tally,
 )
 
 
@@ -30,9 +30,9 @@ from notify_drills.result_comparison import (
 )
 def test_a_result_must_agree_with_the_sandbox(result, facts, problem):
     run = ObservedResult(id="r", result=result, **dict.fromkeys(facts.split(), True))
-    assert take_result_account([run], {}).wrong == ({problem: ["r"]} if problem else {})
+    assert take_result_tally([run], {}).wrong == ({problem: ["r"]} if problem else {})
 
 
 def test_a_broadcast_must_count_its_own_runs():
     runs = [ObservedResult(id=id, result="reached", received=True) for id in ("b1:p", "b10:p")]
-    assert take_result_account(runs, {"b1": 1, "b10": 2}).wrong == {MISCOUNTED: ["b10"]}
+    assert take_result_tally(runs, {"b1": 1, "b10": 2}).wrong == {MISCOUNTED: ["b10"]}

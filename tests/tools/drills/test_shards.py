@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from notify.local.processes import notify
-from notify_drills.account import Arrival
 from notify_drills.stopping import Stop, sent_after_stop
+from notify_drills.tally import Arrival
 from tests.tools.drills.running import drill, on_own_servers, run
 
 
@@ -29,10 +29,10 @@ def test_nothing_is_lost_or_repeated_when_shards_fail_and_slots_move(tmp_path):
     done = subprocess.run(notify("drill", "shard-loss", *options), capture_output=True, text=True)
     assert done.returncode == 0, done.stderr + done.stdout
     facts = json.loads(done.stdout)
-    account = facts["account"]
-    assert (account["published"], account["records that agree"]) == (1200, 1200)
-    assert (account["lost"], account["unknown"], facts["wrong ids"]) == (0, 0, {})
-    assert min(account["archived"]["cancelled"], account["archived"]["suppressed"]) > 0
+    tally = facts["account"]
+    assert (tally["published"], tally["records that agree"]) == (1200, 1200)
+    assert (tally["lost"], tally["unknown"], facts["wrong ids"]) == (0, 0, {})
+    assert min(tally["archived"]["cancelled"], tally["archived"]["suppressed"]) > 0
     assert facts["recovery"].keys() == {"shard-kill", "shard-cut", "slot-move", "archiver-kill"}
 
 

@@ -14,9 +14,9 @@ from notify.cli import main
 from notify.config import load_settings
 from notify.local.servers import cluster, programs
 from notify.local.servers.network import PrivateNetwork
-from notify_drills.account import Arrival, Evidence, host_recoveries, take_account
 from notify_drills.plan import Fault, FaultKind
 from notify_drills.site import THREE_HOSTS
+from notify_drills.tally import Arrival, Evidence, host_recoveries, take_tally
 from tests.support.manual import MANUAL, ROOT, text_of
 
 KILL = Fault(kind=FaultKind.HOST_KILL, host="notify-1", at=0, struck=0, returned=40, until=80)
@@ -86,8 +86,8 @@ def test_recovery_ends_with_the_last_stall_of_the_slowest_channel(
 @pytest.mark.parametrize(("first", "excused"), [(-2, False), (-0.3, True), (1, False), (41, False)])
 def test_only_the_instant_of_the_loss_excuses_a_repeat(first: float, excused: bool) -> None:
     seen, repeat = evidence(()), Arrival(id="email-urgent:50", at=first, accepted=True)
-    account = take_account(replace(seen, arrivals=[*seen.arrivals, repeat]))
-    assert account.wrongly_repeated == (set() if excused else {repeat.id})
+    tally = take_tally(replace(seen, arrivals=[*seen.arrivals, repeat]))
+    assert tally.wrongly_repeated == (set() if excused else {repeat.id})
 
 
 def test_all_that_is_missing_is_named_before_anything_starts(

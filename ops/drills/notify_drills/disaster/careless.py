@@ -13,15 +13,15 @@ from notify.config import WORKERS
 from notify.errors import NotifyError
 from notify.local.processes import wait_until_consumed
 from notify.stores.broker.topology import work_queue
-from notify_drills.account import RecordAccount
-from notify_drills.disaster.account import REMOVED, RoundEvidence, take_second_account
 from notify_drills.disaster.advice import CarelessOperator
 from notify_drills.disaster.mistakes import Incident, Mistakes, OperatorStep
 from notify_drills.disaster.round import Round
+from notify_drills.disaster.tally import REMOVED, RoundEvidence, take_second_tally
 from notify_drills.disaster.traffic import RETRIED, Case, Fate, Phase, WaitsIn
 from notify_drills.plan import Loss
 from notify_drills.report import DrillScreen
 from notify_drills.site import DrillSite
+from notify_drills.tally import RecordTally
 
 _COMMANDS: Final = {
     OperatorStep.DECLARE: "queues declare",
@@ -45,12 +45,12 @@ class CarelessRound(Round):
         self._opted_out: list[Case] = []
         self._wrong: dict[str, list[str]] = {}
 
-    def run(self) -> RecordAccount:
+    def run(self) -> RecordTally:
         self._screen.announce(f"careless operator: seed {self._mistakes.seed}")
-        account = self._first_loss() | self._second_loss()
-        return account | RecordAccount(counts={}, wrong=self._wrong)
+        tally = self._first_loss() | self._second_loss()
+        return tally | RecordTally(counts={}, wrong=self._wrong)
 
-    def _first_loss(self) -> RecordAccount:
+    def _first_loss(self) -> RecordTally:
         self._opt_out(Phase.BEFORE)
         self._fill_and_back_up()
         self._go_on()
@@ -64,7 +64,7 @@ class CarelessRound(Round):
         if not self._settle():
             self._wrong["site has messages that never left"] = [self._loss]
         self._lose_a_queue()
-        return self._take_account(lost_at, (), careless=True)
+        return self._take_tally(lost_at, (), careless=True)
 
     def _lose_a_queue(self) -> None:
         """The application repeats only what Notify reports as lost."""
@@ -81,7 +81,7 @@ class CarelessRound(Round):
         self._cases.append(case)
         self._until_quiet()
 
-    def _second_loss(self) -> RecordAccount:
+    def _second_loss(self) -> RecordTally:
         incident, earlier = self._mistakes.second, [*self._cases]
         self._opt_out(Phase.RECOVERED)
         waiting = self._new_cases(RETRIED, Phase.AFTER)
@@ -107,7 +107,7 @@ class CarelessRound(Round):
         )
         if self._loss is Loss.HOST:
             earlier = [each for each in earlier if not each.is_stopped]
-        return take_second_account(evidence, earlier, self._opted_out)
+        return take_second_tally(evidence, earlier, self._opted_out)
 
     def _suffer(self, incident: Incident, cases: Sequence[Case]) -> float:
         """Loses a store, and gets the site going again. Returns the time of the loss."""

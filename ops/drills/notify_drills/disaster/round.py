@@ -14,14 +14,6 @@ from notify.local.processes import Supervisor, wait_until_consumed
 from notify.maintenance.recovery.repairs import RepairAction
 from notify.stores import Stores
 from notify.stores.broker.management import Management
-from notify_drills.account import RecordAccount, unknown_reasons
-from notify_drills.disaster.account import (
-    KEPT,
-    REMOVED,
-    RoundEvidence,
-    arrivals,
-    take_round_account,
-)
 from notify_drills.disaster.application import DisasterApplication
 from notify_drills.disaster.runbook import DrillOperator
 from notify_drills.disaster.sequences import (
@@ -32,7 +24,14 @@ from notify_drills.disaster.sequences import (
     StartsAt,
     Summaries,
     due_times,
-    take_sequence_account,
+    take_sequence_tally,
+)
+from notify_drills.disaster.tally import (
+    KEPT,
+    REMOVED,
+    RoundEvidence,
+    arrivals,
+    take_round_tally,
 )
 from notify_drills.disaster.traffic import (
     LONG_WAIT,
@@ -49,6 +48,7 @@ from notify_drills.plan import Loss
 from notify_drills.report import DrillScreen
 from notify_drills.settling import POLL_SECONDS, DrillProgress, changed_records, wait_until_settled
 from notify_drills.site import DrillSite
+from notify_drills.tally import RecordTally, unknown_reasons
 
 _TIMEOUT: Final = 120.0
 # Seconds from a step's time until a worker has sent its message, on a busy machine.
@@ -81,7 +81,7 @@ class Round:
         )
         self._earlier = self._before + self._after
 
-    def run(self) -> RecordAccount:
+    def run(self) -> RecordTally:
         self._fill_and_back_up()
         self._go_on()
         self._processes.suspend(kill=True)
@@ -96,8 +96,8 @@ class Round:
         self._start_and_repeat()
         counts = {"requests": len(self._cases), "waiting at the loss": waiting}
         wrong = {} if self._settle() else {"site has messages that never left": [self._loss]}
-        account = RecordAccount(counts=counts, wrong=wrong) | self._take_account(lost_at, due)
-        return account | self._take_sequence_account(lost_at)
+        tally = RecordTally(counts=counts, wrong=wrong) | self._take_tally(lost_at, due)
+        return tally | self._take_sequence_tally(lost_at)
 
     def _fill_and_back_up(self) -> None:
         with Stores(self._site.settings) as stores:
@@ -244,9 +244,9 @@ class Round:
         count = sent + len(self._unsent(self._awaited))
         return DrillProgress(count=count, published=count, sent=sent)
 
-    def _take_account(
+    def _take_tally(
         self, lost_at: float, due: Collection[str], *, careless: bool = False
-    ) -> RecordAccount:
+    ) -> RecordTally:
         self._until_archived()
         erased = (each for each in self._cases if each.fate is Fate.ERASED)
         evidence = RoundEvidence(
@@ -266,9 +266,9 @@ class Round:
         (self._site.directory / "log" / "statuses.json").write_text(json.dumps(statuses, indent=2))
         with Stores(self._site.settings) as stores:
             records, _ = changed_records(stores.records, None, "0")
-        return take_round_account(evidence) | unknown_reasons(records)
+        return take_round_tally(evidence) | unknown_reasons(records)
 
-    def _take_sequence_account(self, lost_at: float) -> RecordAccount:
+    def _take_sequence_tally(self, lost_at: float) -> RecordTally:
         stops = (at - _ON_ITS_WAY for at in self._workers_stopped_at)
         evidence = SequenceEvidence(
             loss=self._loss,
@@ -283,7 +283,7 @@ class Round:
         )
         shown = {e.id: [evidence.recovered[e], last] for e, last in evidence.ended.items()}
         (self._site.directory / "log" / "sequences.json").write_text(json.dumps(shown, indent=2))
-        return take_sequence_account(evidence)
+        return take_sequence_tally(evidence)
 
     def _unsent(self, cases: Sequence[Case]) -> list[str]:
         received = self._site.gateways.received()

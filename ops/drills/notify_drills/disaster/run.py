@@ -4,19 +4,19 @@ import time
 from contextlib import nullcontext
 from pathlib import Path
 
-from notify_drills.account import RecordAccount
 from notify_drills.disaster.careless import CarelessRound
 from notify_drills.disaster.mistakes import draw_mistakes
 from notify_drills.disaster.round import Round
 from notify_drills.disaster.runbook import borrowed_database
 from notify_drills.plan import DrillPlan
-from notify_drills.report import DrillScreen, save_account
+from notify_drills.report import DrillScreen, save_tally
 from notify_drills.site import start_site
+from notify_drills.tally import RecordTally
 
 
 def run_disaster_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
     """Like ``run_people_drill``. Each round has a folder of its own below ``directory``."""
-    started, account = time.monotonic(), RecordAccount(counts={}, wrong={})
+    started, tally = time.monotonic(), RecordTally(counts={}, wrong={})
     ended: list[str] = []
     with screen:
         for loss in plan.losses:
@@ -30,7 +30,7 @@ def run_disaster_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) ->
                 else:
                     found = Round(loss, site, screen).run()
             ended += [f"{loss}: {each}" for each in site.processes.ended_by_themselves]
-            account |= RecordAccount(
+            tally |= RecordTally(
                 counts={f"{loss}: {what}": n for what, n in found.counts.items()},
                 wrong={f"{what} ({loss})": ids for what, ids in found.wrong.items()},
             )
@@ -38,16 +38,16 @@ def run_disaster_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) ->
             "drill": plan.name,
             "run": plan.run,
             **({"seed": plan.seed} if plan.careless else {}),
-            "passed": not account.wrong,
-            "problems": [f"{len(ids)} {what}" for what, ids in account.wrong.items()],
-            "account": account.counts,
+            "passed": not tally.wrong,
+            "problems": [f"{len(ids)} {what}" for what, ids in tally.wrong.items()],
+            "account": tally.counts,
             "recovery": {},
             "hosts": [],
             "faults": [],
             "ended by themselves": ended,
-            "wrong ids": account.wrong,
+            "wrong ids": tally.wrong,
             "rabbitmq": site.broker_version,
             "seconds": round(time.monotonic() - started, 1),
         }
-        screen.finish(facts, save_account(facts, directory))
-    return not account.wrong
+        screen.finish(facts, save_tally(facts, directory))
+    return not tally.wrong

@@ -12,10 +12,10 @@ from typing import Any, Final
 
 from notify.core.lifecycle.record import State
 from notify.testing.sandbox import Received
-from notify_drills.account import RecordAccount
-from notify_drills.disaster.account import RequestResult, arrivals
+from notify_drills.disaster.tally import RequestResult, arrivals
 from notify_drills.disaster.traffic import LONG_WAIT
 from notify_drills.plan import Loss
+from notify_drills.tally import RecordTally
 
 TOMORROW: Final = "tomorrow"
 """The step that still waits when the round ends."""
@@ -95,7 +95,7 @@ def due_times(summary: Mapping[str, Any]) -> dict[str, float]:
     return {e["name"]: datetime.fromisoformat(e["at"]).timestamp() for e in summary["steps"]}
 
 
-def take_sequence_account(evidence: SequenceEvidence) -> RecordAccount:
+def take_sequence_tally(evidence: SequenceEvidence) -> RecordTally:
     counts, wrong = Counter[str](), defaultdict[str, list[str]](list)
     for case, started in evidence.started.items():
         if problem := _sequence_problem(case, evidence):
@@ -109,7 +109,7 @@ def take_sequence_account(evidence: SequenceEvidence) -> RecordAccount:
                 wrong[f"steps {result}"].append(f"{case.id}:{name}")
             when = "during" if at <= evidence.recovered_at else "after"
             counts[f"steps due {'before' if at < evidence.lost_at else when} the disaster"] += 1
-    return RecordAccount(counts=dict(counts), wrong=dict(wrong))
+    return RecordTally(counts=dict(counts), wrong=dict(wrong))
 
 
 def _sequence_problem(case: SequenceCase, evidence: SequenceEvidence) -> str | None:

@@ -10,8 +10,6 @@ from notify.errors import NotifyError
 from notify.stores import Stores
 from notify.stores.directory.people import PersonUpdate
 from notify.testing.sandbox import EVERYONE, Answer
-from notify_drills.account import RecordAccount
-from notify_drills.noisy_sender.account import PhaseEvidence, take_phase_account
 from notify_drills.noisy_sender.scenario import (
     NOISY,
     QUIET_RATE,
@@ -24,11 +22,13 @@ from notify_drills.noisy_sender.scenario import (
     phases,
     quiet_traffic,
 )
+from notify_drills.noisy_sender.tally import PhaseEvidence, take_phase_tally
 from notify_drills.noisy_sender.vendor_queue import departures
 from notify_drills.people_changes import AUTHOR
 from notify_drills.plan import DrillPlan
-from notify_drills.report import MAX_IDS, DrillScreen, save_account
+from notify_drills.report import MAX_IDS, DrillScreen, save_tally
 from notify_drills.site import DrillSite, start_site
+from notify_drills.tally import RecordTally
 from notify_drills.traffic import TrafficPublisher
 
 # An urgent success soon closes a breaker again, so it is looked at often.
@@ -40,7 +40,7 @@ _PATIENCE: Final = 60.0
 def run_noisy_sender_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
     """Like ``run_drill``. ``plan.count`` is the audience of the large broadcast."""
     started = time.monotonic()
-    account = RecordAccount(counts={}, wrong={})
+    tally = RecordTally(counts={}, wrong={})
     with screen:
         with (
             start_site(plan, (), directory, screen.announce) as site,
@@ -50,24 +50,24 @@ def run_noisy_sender_drill(plan: DrillPlan, directory: Path, screen: DrillScreen
             for number, phase in enumerate(phases(plan.count)):
                 screen.announce(f"phase: {phase.name}")
                 running = _RunningPhase(phase, number, site, stores, screen)
-                account |= take_phase_account(running.conduct(plan.application))
+                tally |= take_phase_tally(running.conduct(plan.application))
         facts = {
             "drill": plan.name,
             "run": plan.run,
-            "passed": not account.wrong,
-            "problems": [f"{len(ids)} {what}" for what, ids in account.wrong.items()],
-            "account": dict(account.counts),
+            "passed": not tally.wrong,
+            "problems": [f"{len(ids)} {what}" for what, ids in tally.wrong.items()],
+            "account": dict(tally.counts),
             "recovery": {},
             "hosts": [],
             "faults": [],
             "ended by themselves": list(site.processes.ended_by_themselves),
-            "wrong ids": {what: sorted(ids)[:MAX_IDS] for what, ids in account.wrong.items()},
+            "wrong ids": {what: sorted(ids)[:MAX_IDS] for what, ids in tally.wrong.items()},
             "count": plan.count,
             "rabbitmq": site.broker_version,
             "seconds": round(time.monotonic() - started, 1),
         }
-        screen.finish(facts, save_account(facts, directory))
-    return not account.wrong
+        screen.finish(facts, save_tally(facts, directory))
+    return not tally.wrong
 
 
 class _RunningPhase:

@@ -8,18 +8,18 @@ from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
 from notify.core.lifecycle.record import State
 from notify.core.workflows.runs import EVENT, HistoryKind
 from notify.lookup.story import Story
-from notify_drills.people_account import PeopleEvidence
+from notify_drills.people_tally import PeopleEvidence
 from notify_drills.people_traffic import RunCase
 from notify_drills.plan import Fault, FaultKind
-from notify_drills.status_account import (
+from notify_drills.status_evidence import observe_members
+from notify_drills.status_tally import (
     HIDING,
     NOT_RECEIVED,
     NOT_STOPPED,
     OVERCOUNTED,
     ObservedFamily,
-    take_status_account,
+    take_status_tally,
 )
-from notify_drills.status_evidence import observe_members
 
 PARENT, RUN, EMAIL = "b", "b:p1", "b:p1:email"
 REDIS_KILL = Fault(kind=FaultKind.REDIS_KILL, at=100, struck=100, until=101)
@@ -54,7 +54,7 @@ def problems(*records, received=(), attention=False, counted=0, looked_up=None, 
     family = ObservedFamily(
         id=PARENT, needs_attention=attention, counted_as_sent=counted, members=members[PARENT]
     )
-    return take_status_account(statuses, [family]).wrong
+    return take_status_tally(statuses, [family]).wrong
 
 
 @pytest.mark.parametrize("state", ["sent", "delivered", "undelivered"])

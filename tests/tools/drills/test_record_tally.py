@@ -9,9 +9,9 @@ import pytest
 from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
 from notify.core.lifecycle.record import State
 from notify.testing.sandbox import PostedReceipt
-from notify_drills.account import take_record_account
 from notify_drills.plan import FaultKind
-from notify_drills.receipts import take_receipt_account
+from notify_drills.receipts import take_receipt_tally
+from notify_drills.tally import take_record_tally
 from notify_drills.traffic import ReceiptCase
 from tests.tools.drills.evidence import GOOD, fault
 
@@ -32,7 +32,7 @@ ALL_BUT_MAIL = [*((id, State.SENT) for id in ("text", "other", "hook")), ("gone"
 def test_each_notification_has_one_record_that_agrees(
     more: list[tuple[str, State]], wrong: dict[str, list[str]]
 ) -> None:
-    assert take_record_account(GOOD, ALL_BUT_MAIL + more).wrong == wrong
+    assert take_record_tally(GOOD, ALL_BUT_MAIL + more).wrong == wrong
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ def test_each_notification_has_one_record_that_agrees(
 def test_only_the_last_moments_of_a_killed_redis_may_cost_a_record(
     kind: FaultKind, at: float, excused: int
 ) -> None:
-    found = take_record_account(replace(GOOD, faults=[fault(kind, at=at)]), ALL_BUT_MAIL)
+    found = take_record_tally(replace(GOOD, faults=[fault(kind, at=at)]), ALL_BUT_MAIL)
     assert found.counts.get("records lost with Redis", 0) == excused
     assert bool(found.wrong) != excused
 
@@ -89,5 +89,5 @@ SETTLED: dict[str, Any] = {
 )
 def test_an_unknown_text_is_settled_in_every_respect(changes: dict[str, Any], wrong: str) -> None:
     cases = {"n": ReceiptCase("delivered", State.DELIVERED, cut=True)}
-    found = take_receipt_account(cases, **SETTLED | changes)
+    found = take_receipt_tally(cases, **SETTLED | changes)
     assert [what.split()[-1] for what in found.wrong] == wrong.split()

@@ -19,10 +19,10 @@ from typing import Any, Final
 
 from notify.core.lifecycle.record import State
 from notify.testing.sandbox import Received
-from notify_drills.account import RecordAccount
 from notify_drills.disaster.traffic import SCHEDULED, Case, Phase, WaitsIn
 from notify_drills.excuses import UNSEEN
 from notify_drills.plan import Loss
+from notify_drills.tally import RecordTally
 
 KEPT: Final = "kept"
 REMOVED: Final = "removed"
@@ -80,7 +80,7 @@ def arrivals(text: str, received: Sequence[Received]) -> list[Received]:
     return [each for each in received if each.accepted for _ in range(each.body.count(text))]
 
 
-def take_round_account(evidence: RoundEvidence) -> RecordAccount:
+def take_round_tally(evidence: RoundEvidence) -> RecordTally:
     kept, removed = (arrivals(each, evidence.received) for each in (KEPT, REMOVED))
     fired = Counter(each.id for each in kept if not evidence.is_unarchived(each))
     forgotten = {each.id for each in kept if evidence.may_fire_again(each)}
@@ -90,12 +90,12 @@ def take_round_account(evidence: RoundEvidence) -> RecordAccount:
         wrong["fired after a removal"] = [each.id for each in removed if each.at > evidence.lost_at]
     if not any(each.at > evidence.lost_at for each in kept):
         wrong["schedule no longer fires"] = [KEPT]
-    return _account(evidence, wrong)
+    return _tally(evidence, wrong)
 
 
-def take_second_account(
+def take_second_tally(
     evidence: RoundEvidence, earlier: Collection[Case], opted_out: Collection[Case]
-) -> RecordAccount:
+) -> RecordTally:
     """The verdict on a second loss. The ``earlier`` requests had ended before it, and both
     recurring schedules were removed."""
     received = evidence.received
@@ -107,12 +107,10 @@ def take_second_account(
         "sent despite an opt-out": [each.id for each in opted_out if arrivals(each.text, received)],
         "fired after a removal": [e.id for name in (KEPT, REMOVED) for e in arrivals(name, later)],
     }
-    return _account(evidence, wrong, f", second loss: {evidence.loss}")
+    return _tally(evidence, wrong, f", second loss: {evidence.loss}")
 
 
-def _account(
-    evidence: RoundEvidence, found: dict[str, list[str]], suffix: str = ""
-) -> RecordAccount:
+def _tally(evidence: RoundEvidence, found: dict[str, list[str]], suffix: str = "") -> RecordTally:
     """Adds the requests and the erased people to what was ``found`` to be wrong."""
     counts, wrong = Counter[str](), defaultdict(list, found)
     for case in evidence.statuses:
@@ -128,7 +126,7 @@ def _account(
     )
     if not evidence.forgets_stops:
         wrong["readable after an erasure"] = [each.id for each in evidence.readable]
-    return RecordAccount(
+    return RecordTally(
         counts={each + suffix: counts[each] for each in RequestResult if counts[each]}
         | {UNSEEN + suffix: unseen},
         wrong={what + suffix: ids for what, ids in wrong.items() if ids},

@@ -15,7 +15,7 @@ from typing import Final
 from notify.core.lifecycle.record import State
 from notify.core.lifecycle.status import INTENDED_REASONS, SENT_STATES
 from notify.core.outcomes import Reason
-from notify_drills.account import RecordAccount
+from notify_drills.tally import RecordTally
 
 NOT_RECEIVED: Final = "reported as sent, but not received"
 NOT_STOPPED: Final = "reported as cancelled or skipped, but received"
@@ -39,7 +39,7 @@ class ObservedStatus:
     """Whether it is a message whose fallback has arrived."""
 
     @property
-    def is_accounted_for(self) -> bool:
+    def is_settled(self) -> bool:
         """Whether it has arrived, has left the rest to its children, or was stopped on purpose."""
         if self.arrived or self.replaced or self.state in (State.ROUTED, State.CANCELLED):
             return True
@@ -58,9 +58,9 @@ class ObservedFamily:
     members: Collection[ObservedStatus]
 
 
-def take_status_account(
+def take_status_tally(
     statuses: Collection[ObservedStatus], families: Collection[ObservedFamily]
-) -> RecordAccount:
+) -> RecordTally:
     """Applies the rules of this module's docstring. Nothing may be on its way any more."""
     stopped = (each for each in statuses if each.state in (State.CANCELLED, State.SKIPPED))
     wrong = {
@@ -74,7 +74,7 @@ def take_status_account(
         HIDING: [
             family.id
             for family in families
-            if not (family.needs_attention or all(e.is_accounted_for for e in family.members))
+            if not (family.needs_attention or all(e.is_settled for e in family.members))
         ],
     }
     counts = {
@@ -82,4 +82,4 @@ def take_status_account(
         "families compared": len(families),
         "untrue statuses": len({id for ids in wrong.values() for id in ids}),
     }
-    return RecordAccount(counts=counts, wrong={what: ids for what, ids in wrong.items() if ids})
+    return RecordTally(counts=counts, wrong={what: ids for what, ids in wrong.items() if ids})

@@ -7,9 +7,9 @@ import pytest
 from standardwebhooks import Webhook
 
 from notify.core.directory.endpoints import new_secret
-from notify_drills.broadcast_run import take_broadcast_account
-from notify_drills.events import DrillEndpoint, take_event_account
-from notify_drills.people_account import PeopleEvidence
+from notify_drills.broadcast_run import take_broadcast_tally
+from notify_drills.events import DrillEndpoint, take_event_tally
+from notify_drills.people_tally import PeopleEvidence
 
 RIGHT = ("b:p1:email", "ada@example.com")
 
@@ -30,8 +30,8 @@ def test_each_rule_is_checked(emails, problem):
     evidence = PeopleEvidence(
         runs=(), begun={}, opted_out={}, received=received, records={}, letters=(), faults=()
     )
-    account = take_broadcast_account(dict([RIGHT]), {"bo@example.com"}, "c", evidence)
-    assert next(iter(account.wrong), None) == problem
+    tally = take_broadcast_tally(dict([RIGHT]), {"bo@example.com"}, "c", evidence)
+    assert next(iter(tally.wrong), None) == problem
 
 
 ENDPOINT = DrillEndpoint("/hook/a", new_secret())
@@ -59,4 +59,4 @@ def test_each_rule_for_events_is_checked(received, problem):
     evidence = PeopleEvidence(
         runs=(), begun={}, opted_out={}, received=received, records={}, letters=(), faults=()
     )
-    assert next(iter(take_event_account({"e:a": ENDPOINT}, evidence).wrong), None) == problem
+    assert next(iter(take_event_tally({"e:a": ENDPOINT}, evidence).wrong), None) == problem

@@ -7,11 +7,11 @@ import pytest
 
 from notify.core.lifecycle.record import State
 from notify.testing.sandbox import Received
-from notify_drills.account import OpenLetter
 from notify_drills.excuses import UNEXCUSED
-from notify_drills.people_account import PeopleEvidence, take_people_account
+from notify_drills.people_tally import PeopleEvidence, take_people_tally
 from notify_drills.people_traffic import RunCase, people_traffic
 from notify_drills.plan import DrillPlan, Fault, FaultKind
+from notify_drills.tally import OpenLetter
 
 RUNS = people_traffic(DrillPlan(name="people", count=70, every=1, rate=1, seed=1, run="r"))
 RUN = {run.run_case: run for run in RUNS}
@@ -44,7 +44,7 @@ def problems(run, *received, **changes):
     state = State.SKIPPED if run.run_case is RunCase.OPTED_OUT else State.ROUTED
     values = {"opted_out": {}, "records": {run.id: record(state)}, "letters": (), "faults": ()}
     evidence = PeopleEvidence(runs=[run], begun={run.id: 0}, received=received, **values | changes)
-    return list(take_people_account(evidence).wrong)
+    return list(take_people_tally(evidence).wrong)
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from notify_drills.account import RecordAccount
 from notify_drills.noisy_sender.scenario import (
     BROADCAST_SEGMENTS,
     CONCURRENCY,
@@ -22,6 +21,7 @@ from notify_drills.noisy_sender.scenario import (
     NoisyPhase,
     at_provider,
 )
+from notify_drills.tally import RecordTally
 from notify_drills.traffic import TrafficItem
 
 URGENT_LIMIT: Final = 5.0
@@ -55,7 +55,7 @@ def allowed_wait(phase: NoisyPhase, item: TrafficItem) -> float:
     return URGENT_LIMIT + backlog * seconds_each
 
 
-def take_phase_account(evidence: PhaseEvidence) -> RecordAccount:
+def take_phase_tally(evidence: PhaseEvidence) -> RecordTally:
     """Returns the longest wait in each queue, and what was wrong, under the phase's name."""
     phase = evidence.phase
     arrived = defaultdict[str, list[float]](list)
@@ -79,7 +79,7 @@ def take_phase_account(evidence: PhaseEvidence) -> RecordAccount:
     wrong["wrongly opened breakers"] += [each for each in evidence.opened if each != phase.opens]
     if phase.opens and phase.opens not in evidence.opened:
         wrong["breaker never opened"].append(phase.opens)
-    return RecordAccount(
+    return RecordTally(
         counts={f"{phase.name}: {row}": count for row, count in counts.items()},
         wrong={f"{what} ({phase.name})": ids for what, ids in wrong.items() if ids},
     )

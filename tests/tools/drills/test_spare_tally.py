@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from notify_drills.account import Arrival, DrillAccount, Evidence, OpenLetter, take_account
 from notify_drills.plan import Fault, FaultKind
-from notify_drills.report import account_dict, account_lines, wrong_ids
+from notify_drills.report import tally_dict, tally_lines, wrong_ids
+from notify_drills.tally import Arrival, DrillTally, Evidence, OpenLetter, take_tally
 
 # Somebody hung up on everyone at the first gateway, and it was away for four seconds.
 CLOSED = Fault(kind=FaultKind.GATEWAY_CLOSED, at=100.0, struck=100.1, until=104.0)
@@ -51,12 +51,12 @@ GOOD = Evidence(
 )
 
 
-def account(**changes: Any) -> DrillAccount:
-    return take_account(replace(GOOD, **changes))
+def tally(**changes: Any) -> DrillTally:
+    return take_tally(replace(GOOD, **changes))
 
 
 def test_what_the_spare_delivered_is_counted_by_channel() -> None:
-    good = account()
+    good = tally()
     assert good.problems == ()
     assert good.once == {"text", "other", "mail", "hook"}
     assert good.by_spare == {"email": 1, "sms": 1}
@@ -66,12 +66,12 @@ def test_what_the_spare_delivered_is_counted_by_channel() -> None:
 
 def test_a_spare_that_had_nothing_to_do_is_shown_with_zero() -> None:
     only_first = [replace(each, spare=False) for each in GOOD.arrivals]
-    assert account(arrivals=only_first).by_spare == {"email": 0, "sms": 0}
-    assert account(spared=()).by_spare == {}
+    assert tally(arrivals=only_first).by_spare == {"email": 0, "sms": 0}
+    assert tally(spared=()).by_spare == {}
 
 
 def test_the_account_for_people_has_a_line_for_each_channel() -> None:
-    lines = account_lines({"account": account_dict(account())})
+    lines = tally_lines({"account": tally_dict(tally())})
     assert ("sent by the spare, email", "1") in lines
     assert ("archived: refused", "1") in lines
 
@@ -104,7 +104,7 @@ def test_both_accept_only_what_was_in_flight_at_the_first(
 ) -> None:
     id = sends[0].id
     rest = [each for each in GOOD.arrivals if each.id != id]
-    found = account(arrivals=[*rest, *sends])
+    found = tally(arrivals=[*rest, *sends])
     assert found.wrongly_repeated == (set() if allowed else {id})
     assert bool(found.problems) is not allowed
 
@@ -116,7 +116,7 @@ def test_a_killed_worker_leaves_sends_in_flight_at_both(spare: bool) -> None:
     )
     rest = [each for each in GOOD.arrivals if each.id != "mail"]
     twice = [arrival_of("mail", IN_FLIGHT, spare=spare), arrival_of("mail", 108.0, spare=spare)]
-    found = account(faults=(killed,), arrivals=[*rest, *twice])
+    found = tally(faults=(killed,), arrivals=[*rest, *twice])
     assert (found.problems, found.in_flight, found.unknown) == ((), 1, 1)
 
 
@@ -143,7 +143,7 @@ def test_what_a_second_provider_leaves_no_reason_to_archive(
 ) -> None:
     rest = [each for each in GOOD.arrivals if each.id != id]
     others = [each for each in GOOD.letters if each.id != id]
-    found = account(
+    found = tally(
         arrivals=[*rest, *(arrival_of(id, at, accepted=False) for at in arrivals)],
         letters=[*others, letter(id, reason)],
     )
@@ -158,14 +158,14 @@ def test_what_a_second_provider_leaves_no_reason_to_archive(
 def test_an_unknown_text_that_nobody_saw_is_left_to_the_number_of_sends_in_flight() -> None:
     unseen = [each for each in GOOD.arrivals if each.id != "text"]
     letters = [*GOOD.letters, letter("text", "unknown_outcome")]
-    found = account(arrivals=unseen, letters=letters)
+    found = tally(arrivals=unseen, letters=letters)
     assert found.problems == ("1 unknown, but only 0 sends in flight",)
     cut = Arrival(id="hook", at=101.0, accepted=False, cut=True)
-    assert account(arrivals=[*unseen, cut], letters=letters).problems == ()
+    assert tally(arrivals=[*unseen, cut], letters=letters).problems == ()
 
 
 def test_a_provider_that_goes_in_good_order_excuses_nothing() -> None:
     outage = replace(CLOSED, kind=FaultKind.PROVIDER_OUTAGE)
     twice = [*GOOD.arrivals, arrival_of("mail", IN_FLIGHT)]
-    assert account(faults=(outage,)).problems == ()
-    assert account(faults=(outage,), arrivals=twice).wrongly_repeated == {"mail"}
+    assert tally(faults=(outage,)).problems == ()
+    assert tally(faults=(outage,), arrivals=twice).wrongly_repeated == {"mail"}

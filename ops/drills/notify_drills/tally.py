@@ -1,4 +1,4 @@
-"""The account of a drill: what was published, against what the sandboxes and the archive have.
+"""The tally of a drill: what was published, against what the sandboxes and the archive have.
 
 Nothing here comes from the pipeline's own counters or its ledger. Per id:
 
@@ -45,7 +45,7 @@ is written while it waits for a slow disk, for up to two seconds (``appendfsync 
 So a send that came so long before Redis was killed is excused by the second, third and
 fourth rule, but it is not counted by the last.
 
-``conflict``, ``delivery_limit`` and ``unknown_outcome`` stand in the account as they are in
+``conflict``, ``delivery_limit`` and ``unknown_outcome`` stand in the tally as they are in
 the archive; nothing is subtracted for them anywhere.
 
 Each notification must also have exactly one *record*, which agrees with the sandbox and its dead
@@ -104,7 +104,7 @@ class OpenLetter:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Evidence:
-    """All that an account is made of. ``queues`` says which queue each id went through.
+    """All that a tally is made of. ``queues`` says which queue each id went through.
 
     ``refused`` are the ids that no gateway will ever accept. Channels that send again when the
     outcome is unknown are ``resending``; ``spared`` are those with a spare provider.
@@ -137,7 +137,7 @@ class Evidence:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DrillAccount:
+class DrillTally:
     """The verdict. It keeps ids rather than counts, so that a failure can be looked into."""
 
     published: frozenset[str]
@@ -175,7 +175,7 @@ class DrillAccount:
         return tuple(lines)
 
 
-def take_account(evidence: Evidence) -> DrillAccount:
+def take_tally(evidence: Evidence) -> DrillTally:
     """Applies the rules of this module's docstring to the evidence."""
     in_flight = _in_flight(evidence)
     excused = _in_flight(evidence, late_log=LATE_LOG)
@@ -204,7 +204,7 @@ def take_account(evidence: Evidence) -> DrillAccount:
         evidence.channel(id) for id, sends in accepted.items() if any(send.spare for send in sends)
     )
     excuses = check_excuses(_missing(excused, evidence), evidence.faults, evidence.slots)
-    return DrillAccount(
+    return DrillTally(
         published=published,
         once=frozenset(id for id, sends in accepted.items() if len(sends) == 1),
         deliveries={id: len(sends) for id, sends in accepted.items()},
@@ -222,19 +222,19 @@ def take_account(evidence: Evidence) -> DrillAccount:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RecordAccount:
+class RecordTally:
     """The verdict on the records: rows for the report, and ids by what is wrong."""
 
     counts: Mapping[str, int]
     wrong: Mapping[str, Collection[str]]
 
-    def __or__(self, other: "RecordAccount") -> "RecordAccount":
-        return RecordAccount(
+    def __or__(self, other: "RecordTally") -> "RecordTally":
+        return RecordTally(
             counts={**self.counts, **other.counts}, wrong={**self.wrong, **other.wrong}
         )
 
 
-def take_record_account(evidence: Evidence, records: Iterable[tuple[str, State]]) -> RecordAccount:
+def take_record_tally(evidence: Evidence, records: Iterable[tuple[str, State]]) -> RecordTally:
     """Checks the records of a drill without receipts, each given as its id and its state."""
     states, wrong = defaultdict(list), defaultdict(list)
     for id, state in records:
@@ -265,10 +265,10 @@ def take_record_account(evidence: Evidence, records: Iterable[tuple[str, State]]
         else:
             right += 1
     counts = {"records that agree": right} | ({"records lost with Redis": lost} if kills else {})
-    return RecordAccount(counts=counts, wrong=dict(wrong))
+    return RecordTally(counts=counts, wrong=dict(wrong))
 
 
-def unknown_reasons(records: Iterable[NotificationRecord]) -> RecordAccount:
+def unknown_reasons(records: Iterable[NotificationRecord]) -> RecordTally:
     """Counts the attempts with an unknown outcome. They explain a verdict, and excuse nothing."""
     rows = Counter(
         f"unknown outcomes: {record.channel}, {attempt.get('reason')}"
@@ -276,7 +276,7 @@ def unknown_reasons(records: Iterable[NotificationRecord]) -> RecordAccount:
         for attempt in record.attempts
         if attempt.get("outcome") == "unknown"
     )
-    return RecordAccount(counts=dict(sorted(rows.items())), wrong={})
+    return RecordTally(counts=dict(sorted(rows.items())), wrong={})
 
 
 def recoveries(evidence: Evidence) -> list[float | None]:

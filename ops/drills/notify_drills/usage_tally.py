@@ -11,11 +11,11 @@ from notify.core.time.times import EPOCH
 from notify.stores.archive import RecordStore
 from notify.stores.archive.meta import read_meta
 from notify.stores.archive.records.usage import count_usage, read_usage
-from notify_drills.account import RecordAccount
 from notify_drills.settling import changed_records
+from notify_drills.tally import RecordTally
 
 
-def take_usage_account(store: RecordStore) -> RecordAccount:
+def take_usage_tally(store: RecordStore) -> RecordTally:
     """First counts the last seconds, which the stopped archivers have left."""
     while count_usage(store, (), read_meta(store)[LAST_RECORD]):
         pass
@@ -40,7 +40,7 @@ def take_usage_account(store: RecordStore) -> RecordAccount:
         for name in {*recorded, *counted}
         if counted[name] != recorded[name]
     ]
-    return RecordAccount(
+    return RecordTally(
         counts={"counted as usage": sum(row.messages for row in sums)},
         wrong={"sums of usage that differ from the records": differing} if differing else {},
     )

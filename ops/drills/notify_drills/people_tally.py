@@ -1,4 +1,4 @@
-"""The account of the drill ``people``: the runs, against what the sandbox and the archive have.
+"""The tally of the drill ``people``: the runs, against what the sandbox and the archive have.
 
 The drill passes only if all of this holds:
 
@@ -17,7 +17,7 @@ The drill passes only if all of this holds:
   before the move must have begun. The run falls back to the email.
 - **Edits of the templates lose nothing.** All of the above holds while their wording and variables
   change, and while they are broken.
-- **Each status and result is true,** by the rules of ``status_account`` and ``result_comparison``.
+- **Each status and result is true,** by the rules of ``status_tally`` and ``result_comparison``.
 
 No rule asks how soon something happened, so a slow machine changes no verdict. A delivered SMS may
 be followed by the email, as it is when the receipt comes late.
@@ -35,10 +35,10 @@ from notify.core.family import message_id
 from notify.core.lifecycle.record import NotificationRecord, State
 from notify.core.outcomes import Reason
 from notify.testing.sandbox import Received
-from notify_drills.account import LATE_LOG, OpenLetter, RecordAccount
 from notify_drills.excuses import UNEXCUSED, UNSEEN, MissingMessage, check_excuses
 from notify_drills.people_traffic import STEP_SECONDS, PlannedRun, RunCase, listed_items
 from notify_drills.plan import Fault, FaultKind
+from notify_drills.tally import LATE_LOG, OpenLetter, RecordTally
 
 LOST: Final = "lost"
 UNRECORDED: Final = "without a final record"
@@ -62,7 +62,7 @@ _SWITCHED_OFF: Final[Mapping[RunCase, tuple[str, ...]]] = {
 
 @dataclass(frozen=True, kw_only=True)
 class PeopleEvidence:
-    """All that the account is made of. Times are epoch seconds.
+    """All that the tally is made of. Times are epoch seconds.
 
     ``begun`` has the time at which each run was first published. ``opted_out`` has the time from
     which the opt-out or erasure of a waiting run's person was durable, or infinity if it was only
@@ -161,7 +161,7 @@ def _final_states(run: PlannedRun, evidence: PeopleEvidence) -> Collection[State
     return (State.ROUTED,)
 
 
-def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
+def take_people_tally(evidence: PeopleEvidence) -> RecordTally:
     """Applies the rules of this module's docstring to the evidence."""
     wrong, right, records_lost = defaultdict(list), Counter[str](), 0
     last_kill = max((each.struck for each in evidence.redis_kills), default=-inf)
@@ -192,7 +192,7 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
         UNSEEN: len(excuses.unseen),
         **{what: len(wrong.get(what, ())) for what in (_LISTED_AGAIN, _UNWANTED, UNEXCUSED, LOST)},
     }
-    return RecordAccount(counts=counts, wrong=dict(wrong))
+    return RecordTally(counts=counts, wrong=dict(wrong))
 
 
 def _repeated_without_excuse(evidence: PeopleEvidence) -> Iterator[str]:

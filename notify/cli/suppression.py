@@ -20,8 +20,8 @@ from notify.core.time.times import utc
 from notify.formats.recipients import canonical, hash_recipient, mask, read_recipient
 from notify.lookup.directory_matches import cause_facts
 from notify.lookup.naming import masked_in_prose
-from notify.operations import consent
-from notify.operations.consent import listed_recipient
+from notify.operations import change_log
+from notify.operations.change_log import listed_recipient
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "scope", "source", "by")
 
@@ -118,7 +118,7 @@ def history(context: Context, channel: str, recipient: str, as_json: bool) -> No
     subject = suppression_subject(channel, hash_recipient(channel, recipient))
     rows = [
         {"at": utc(each.at), "change": each.action, "by": each.by} | facts
-        for each in consent.history(context.stores, subject)
+        for each in change_log.history(context.stores, subject)
         for facts in _causes_in(channel, each)
     ]
     columns = "at", "change", "by", "reason", "scope", "source", "since"

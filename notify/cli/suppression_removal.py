@@ -18,7 +18,7 @@ from notify.errors import NotFound, UsageError
 from notify.formats.recipients import all_forms
 from notify.lookup.directory_matches import cause_facts
 from notify.lookup.naming import masked_in_prose
-from notify.operations.consent import listed_recipient
+from notify.operations.change_log import listed_recipient
 from notify.operations.suppressions.removal import (
     CauseFilter,
     RemovalCounts,

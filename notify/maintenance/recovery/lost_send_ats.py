@@ -20,7 +20,7 @@ from notify.core.outcomes import Reason
 from notify.maintenance.recovery.evidence import LossEvidence
 from notify.maintenance.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.maintenance.recovery.schedules import judge_entries, remove_lifted
-from notify.operations.consent import whole_histories
+from notify.operations.change_log import whole_histories
 from notify.operations.restore import needs_restore
 from notify.schedules.storage.send_at_log import send_at_subject
 from notify.schedules.store import Schedules

@@ -11,7 +11,7 @@ from typing import Any, Final
 from notify.core.directory.changes import ERASED, person_subject
 from notify.core.directory.person import PERSON_FIELDS, REPLACED_FIELDS, Person, person_key
 from notify.intake.person_changes import read_fields, read_own_properties
-from notify.operations.consent import history
+from notify.operations.change_log import history
 from notify.stores import Stores
 
 _FIELDS: Final = frozenset(("name", *PERSON_FIELDS))

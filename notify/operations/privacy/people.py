@@ -12,7 +12,7 @@ from notify.core.workflows.inbox import InboxItem
 from notify.core.workflows.runs import PERSON
 from notify.formats.recipients import hash_recipient
 from notify.lookup.person_facts import person_facts
-from notify.operations.consent import erase_history, history
+from notify.operations.change_log import erase_history, history
 from notify.operations.privacy.subject import DataSubject, subject_for
 from notify.operations.restore import require_restored
 from notify.stores import Stores

@@ -33,7 +33,7 @@ from notify.lookup.directory_matches import cause_facts
 from notify.lookup.record_facts import record_facts
 from notify.lookup.replies import replies_among
 from notify.lookup.story import copy_status
-from notify.operations.consent import erase_history, history
+from notify.operations.change_log import erase_history, history
 from notify.operations.privacy.content import content_for, content_naming, export_content
 from notify.operations.privacy.people import PeopleData, PeopleReport, Recipient, own_runs
 from notify.operations.privacy.schedules import (

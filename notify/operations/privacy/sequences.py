@@ -7,7 +7,7 @@ from datetime import UTC
 
 from notify.core.directory.changes import SEQUENCES
 from notify.core.labels import ABOUT_LABEL
-from notify.operations.consent import erase_history
+from notify.operations.change_log import erase_history
 from notify.operations.privacy.subject import DataSubject
 from notify.stores import Stores
 from notify.stores.archive.changes import subjects_after

@@ -22,7 +22,7 @@ from notify.core.directory.suppression_causes import (
     read_causes,
 )
 from notify.formats.recipients import all_forms, canonical
-from notify.operations.consent import whole_histories
+from notify.operations.change_log import whole_histories
 from notify.stores import Stores
 from notify.stores.directory.suppression_edits import EditRequest, SuppressionEdit
 from notify.stores.directory.suppressions import Suppression, other_keys

@@ -18,10 +18,10 @@ from notify.core.storage.archive_meta import LAST_CHANGE
 from notify.core.time.times import instant, micros
 from notify.stores.archive.columns import clean
 from notify.stores.archive.database import among, insert_rows
-from notify.stores.archive.schema import CONSENT_CHANGES, META
+from notify.stores.archive.schema import CHANGE_LOG, META
 
 _COUNTER: Final = META.c.name == LAST_CHANGE
-_COLUMNS: Final = CONSENT_CHANGES.c
+_COLUMNS: Final = CHANGE_LOG.c
 
 
 def last_change(connection: Connection, *, lock: bool = False) -> int:
@@ -33,7 +33,7 @@ def last_change(connection: Connection, *, lock: bool = False) -> int:
 def histories(connection: Connection, subjects: Collection[str]) -> dict[str, list[Change]]:
     """Returns the changes of each subject, oldest first, and an empty list for any other."""
     found: dict[str, list[Change]] = defaultdict(list)
-    query = select(CONSENT_CHANGES).where(among(connection, _COLUMNS.subject, subjects))
+    query = select(CHANGE_LOG).where(among(connection, _COLUMNS.subject, subjects))
     for row in sorted(connection.execute(query), key=lambda row: row.seq):
         found[row.subject].append(_change(row))
     return found
@@ -41,7 +41,7 @@ def histories(connection: Connection, subjects: Collection[str]) -> dict[str, li
 
 def latest_changes(connection: Connection, subject: str, limit: int) -> list[Change]:
     """Returns a subject's newest changes first. An entry's id begins with its time."""
-    query = select(CONSENT_CHANGES).where(_COLUMNS.subject == subject).limit(limit)
+    query = select(CHANGE_LOG).where(_COLUMNS.subject == subject).limit(limit)
     return [*map(_change, connection.execute(query.order_by(_COLUMNS.entry.desc())))]
 
 
@@ -74,7 +74,7 @@ def changes_after(connection: Connection, seq: int, limit: int) -> Sequence[Row[
 
 def changed_subjects(connection: Connection, seq: int, limit: int) -> Sequence[Row[int, str]]:
     """Returns ``seq`` and ``subject`` of the next changes that are their subjects' last."""
-    later = CONSENT_CHANGES.alias().c
+    later = CHANGE_LOG.alias().c
     is_last = ~exists().where(later.subject == _COLUMNS.subject, later.seq > _COLUMNS.seq)
     query = select(_COLUMNS.seq, _COLUMNS.subject).where(_COLUMNS.seq > seq, is_last)
     return connection.execute(query.order_by(_COLUMNS.seq).limit(limit)).all()
@@ -106,14 +106,14 @@ def save_changes(connection: Connection, changes: Sequence[Change], last: int) -
                 new.pop((each.subject, each.entry), None)
             entries = among(connection, _COLUMNS.entry, [each.entry for each in earlier])
             connection.execute(
-                delete(CONSENT_CHANGES).where(_COLUMNS.subject == change.subject, entries)
+                delete(CHANGE_LOG).where(_COLUMNS.subject == change.subject, entries)
             )
             if not change.set:
                 continue
         history.append(change)
         new[change.subject, change.entry] = change
     rows = [_row(seq, change) for seq, change in enumerate(new.values(), last + 1)]
-    insert_rows(connection, CONSENT_CHANGES, rows)
+    insert_rows(connection, CHANGE_LOG, rows)
     connection.execute(update(META).where(_COUNTER).values(value=last + len(rows)))
     return last + len(rows)
 

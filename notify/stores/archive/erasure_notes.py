@@ -16,7 +16,7 @@ from sqlalchemy import or_, select
 from notify.core.directory.changes import ERASURE_MARKS, PEOPLE, ChangeMode, ErasureNote
 from notify.core.time.times import micros
 from notify.stores.archive.erasing import PrivacyStore, proof
-from notify.stores.archive.schema import CONSENT_CHANGES, ERASURES
+from notify.stores.archive.schema import CHANGE_LOG, ERASURES
 
 # An erasure writes its marks first and its proofs last, within so many microseconds.
 _LONGEST_ERASURE: Final = 6 * 3600 * 1_000_000
@@ -60,7 +60,7 @@ def rebuild_notes(
 
 def _erased_since(archive: PrivacyStore, since: int) -> dict[str, str]:
     """Returns the subjects of marks and of erased people, with their fields as JSON."""
-    columns = CONSENT_CHANGES.c
+    columns = CHANGE_LOG.c
     is_erasure = or_(
         columns.subject.startswith(ERASURE_MARKS),
         columns.subject.startswith(PEOPLE) & (columns.mode == ChangeMode.FORGET.value),

@@ -14,7 +14,7 @@ from notify.core.time.times import instant
 from notify.stores.archive.changes import current_states, last_change, subjects_after
 from notify.stores.archive.database import Database, among
 from notify.stores.archive.letters.rows import ERASED
-from notify.stores.archive.schema import CONSENT_CHANGES, DEAD_LETTERS
+from notify.stores.archive.schema import CHANGE_LOG, DEAD_LETTERS
 
 _PAGE: Final = 500
 
@@ -44,8 +44,8 @@ def _purge(archive: Database, family: str, before: datetime, stop: Callable[[], 
             with archive.writing() as connection:
                 last_change(connection, lock=True)
                 expired = _expired(connection, expired, before)  # one may have been repeated
-                chosen = among(connection, CONSENT_CHANGES.c.subject, expired)
-                connection.execute(delete(CONSENT_CHANGES).where(chosen))
+                chosen = among(connection, CHANGE_LOG.c.subject, expired)
+                connection.execute(delete(CHANGE_LOG).where(chosen))
             total += len(expired)
         if len(subjects) < _PAGE or stop():
             return total

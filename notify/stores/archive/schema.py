@@ -484,7 +484,7 @@ KEPT_CONTENT: Final = Table(
 # Every change to a person, a preference or a suppression.
 # ``core.directory.changes`` explains the columns.
 # ``seq`` comes from the row "consent" of ``meta``, so it follows the order of the commits.
-CONSENT_CHANGES: Final = Table(
+CHANGE_LOG: Final = Table(
     "consent_changes",
     METADATA,
     Column("seq", BigInteger, primary_key=True, autoincrement=False),

@@ -11,7 +11,7 @@ from sqlalchemy import Connection, delete
 from notify.core.lifecycle.logged_send_at import SEND_ATS, LoggedSendAt
 from notify.stores.archive.changes import current_states, last_change, subjects_after
 from notify.stores.archive.database import Database, among
-from notify.stores.archive.schema import CONSENT_CHANGES
+from notify.stores.archive.schema import CHANGE_LOG
 
 _PAGE: Final = 500
 
@@ -50,8 +50,8 @@ def purge_stopped_send_ats(archive: Database, stop: Callable[[], bool]) -> int:
                 last_change(connection, lock=True)
                 # An id may have been used again meanwhile.
                 stopped = stopped_among(connection, _read(connection, stopped))
-                chosen = among(connection, CONSENT_CHANGES.c.subject, stopped)
-                connection.execute(delete(CONSENT_CHANGES).where(chosen))
+                chosen = among(connection, CHANGE_LOG.c.subject, stopped)
+                connection.execute(delete(CHANGE_LOG).where(chosen))
             total += len(stopped)
         if stop():
             break

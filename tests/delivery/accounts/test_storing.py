@@ -11,7 +11,7 @@ from notify.config.receipts import ReceiptScope
 from notify.errors import InvalidNotification, LedgerUnavailable, NotFound
 from notify.operations.restore import restore
 from notify.providers.receipts.replies import read_reply
-from notify.stores.archive.schema import CONSENT_CHANGES
+from notify.stores.archive.schema import CHANGE_LOG
 from notify.stores.reply_owners import find_owner
 from tests.delivery.accounts.site import (
     CLINICS,
@@ -36,7 +36,7 @@ def owner(site, text, name="clinics"):
 
 def history(site):
     with site.stores.database.reading() as connection:
-        return " ".join(connection.scalars(select(CONSENT_CHANGES.c.fields)))
+        return " ".join(connection.scalars(select(CHANGE_LOG.c.fields)))
 
 
 @pytest.mark.parametrize(

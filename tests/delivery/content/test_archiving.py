@@ -20,7 +20,7 @@ from notify.lookup.content import content_of_record
 from notify.maintenance.recovery.archive import reconcile_archive
 from notify.maintenance.recovery.backup.postgresql import POSTGRESQL_DUMP, _fitting, dump_postgresql
 from notify.maintenance.recovery.backup.sqlite import SQLITE_COPY, copy_sqlite
-from notify.operations.consent import erase_history
+from notify.operations.change_log import erase_history
 from notify.operations.privacy.personal_data import PersonalData
 from notify.operations.privacy.subject import parse_person
 from notify.runtime.telemetry.metrics import ArchiverMetrics

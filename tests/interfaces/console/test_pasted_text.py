@@ -14,7 +14,7 @@ from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
 from notify.core.lifecycle.record import State
 from notify.lookup import agenda
 from notify.lookup.identities import identities_of
-from notify.operations.consent import erase_history
+from notify.operations.change_log import erase_history
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.archive.records.results import update_results

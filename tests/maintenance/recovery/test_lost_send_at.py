@@ -20,7 +20,7 @@ from notify.maintenance.recovery.lost_send_ats import end_lost_send_ats
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.schedules.files import copy_path
 from notify.schedules.storage.send_at_log import MAX_LOG
-from notify.stores.archive.schema import CONSENT_CHANGES
+from notify.stores.archive.schema import CHANGE_LOG
 from notify.stores.ledger import Ledger
 from notify.stores.losses.snapshots import snapshot_mark
 from tests.maintenance.recovery.backed_up_site import schedules, site
@@ -54,7 +54,7 @@ def accepted_earlier(schedules, id, at):
 def logged(site):
     """The archive's rows about waiting ``send_at``s, as text."""
     site.archive()
-    columns = CONSENT_CHANGES.c
+    columns = CHANGE_LOG.c
     with site.database.reading() as connection:
         query = select(columns.fields).where(columns.subject.startswith(SEND_ATS))
         return [*connection.scalars(query)]

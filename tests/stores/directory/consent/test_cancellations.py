@@ -16,7 +16,7 @@ from notify.formats.recipients import hash_recipient
 from notify.maintenance.upgrade.release_0_4 import log_cancellations
 from notify.stores import Stores
 from notify.stores.archive.fact_purge import purge_facts
-from notify.stores.archive.schema import CONSENT_CHANGES
+from notify.stores.archive.schema import CHANGE_LOG
 from notify.stores.directory.cancellations import cancellation_subject
 from notify.stores.ledger import Cancellation
 from notify.stores.ledger.claims import ClaimTerms, OnHold
@@ -69,7 +69,7 @@ class Site:
 
     def rows(self):
         with self.stores.database.reading() as connection:
-            return [*map(tuple, connection.execute(select(CONSENT_CHANGES)))]
+            return [*map(tuple, connection.execute(select(CHANGE_LOG)))]
 
 
 @pytest.fixture

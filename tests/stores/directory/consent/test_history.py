@@ -10,7 +10,7 @@ from notify.core.directory.changes import person_subject, suppression_subject
 from notify.core.directory.person import person_key
 from notify.errors import LedgerUnavailable
 from notify.formats.recipients import hash_recipient
-from notify.operations.consent import erase_history, history
+from notify.operations.change_log import erase_history, history
 from notify.operations.restore import needs_restore, restore
 from notify.operations.suppressions.importing import ImportedSuppression, import_suppressions
 from notify.stores.directory.loss_watch import RestoreWatch

@@ -7,7 +7,7 @@ import pytest
 
 from notify import Notification
 from notify.formats.recipients import hash_recipient
-from notify.operations.consent import erase_history
+from notify.operations.change_log import erase_history
 from notify.operations.restore import restore
 from notify.schedules.store import Schedules
 from notify.stores.redis.sweeps import Sweeper

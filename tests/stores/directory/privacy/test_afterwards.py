@@ -13,7 +13,7 @@ from notify.core.directory.person import person_key
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.formats.recipients import hash_recipient
-from notify.operations.consent import erase_history, history
+from notify.operations.change_log import erase_history, history
 from notify.schedules.store import Schedules
 from notify.stores.archive import DeadLetterFilter
 from notify.stores.archive.fact_purge import purge_facts

@@ -16,7 +16,7 @@ from notify.core.directory.replies import ReplyText
 from notify.core.outcomes import Reason
 from notify.errors import StoreUnavailable
 from notify.formats.recipients import hash_recipient
-from notify.operations.consent import erase_history
+from notify.operations.change_log import erase_history
 from notify.runtime.telemetry.metrics import ArchiverMetrics
 from notify.stores import erasure_check
 from tests.support.archive.content_copies import copies_of, sent

@@ -10,7 +10,7 @@ from notify.core.directory.person import person_key
 from notify.core.workflows.inbox import InboxItem, NewItem
 from notify.errors import LedgerUnavailable, NotFound
 from notify.formats.recipients import hash_recipient
-from notify.operations.consent import erase_history, history
+from notify.operations.change_log import erase_history, history
 from notify.operations.privacy.subject import parse_person
 from notify.operations.restore import restore
 from notify.stores.ledger.runs import FixedStep, RunState

@@ -11,7 +11,7 @@ from notify import InvalidNotification, Notification, Schedules
 from notify.config.zone_rules import load_zone
 from notify.core.directory.changes import person_subject
 from notify.core.directory.person import person_key
-from notify.operations.consent import history
+from notify.operations.change_log import history
 from tests.support.directory.tenants_site import EMAIL_ONLY, SMS_ONLY, cli, emails
 from tests.support.waiting import eventually
 from tests.support.web.api_client import NEXT_YEAR, problem

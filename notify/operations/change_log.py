@@ -1,4 +1,4 @@
-"""The history of people, preferences and suppressions.
+"""The directory's change log, which is the history of people, preferences and suppressions.
 
 Functions raise ``Unavailable`` unless both Redis and the archive answer.
 """

@@ -14,8 +14,8 @@ from pathlib import Path
 from runpy import run_module
 from typing import Final
 
-from notify.local.servers.guard import GRACE, signal_group
 from notify.local.servers.process import STOP_SECONDS
+from notify.local.servers.tether import GRACE, signal_group
 from notify.runtime.telemetry.tracing import span_source
 
 NOTIFY: Final = (sys.executable, "-m", "notify")
@@ -23,7 +23,7 @@ _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 
 class ForkedService:
-    """A command that begins with ``NOTIFY``, with the methods of a ``GuardedProcess``.
+    """A command that begins with ``NOTIFY``, with the methods of a ``TetheredProcess``.
 
     Like that, it ends when this process does. Forks share one command line, so ``ps -o comm``
     shows the name of the log instead, as in "notify-beat".

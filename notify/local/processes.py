@@ -15,7 +15,7 @@ from notify.errors import Unavailable
 from notify.local.forks import NOTIFY, ForkedService
 from notify.local.servers import Servers, servers_from_environment
 from notify.local.servers.private import BROKER_MANAGEMENT_URL
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from notify.stores import Stores
 from notify.stores.broker import consumers
 from notify.stores.broker.management import Management
@@ -24,7 +24,7 @@ from notify.stores.provision import declare_all
 from notify.stores.redis.connection import Command, translated
 from notify.testing.sandbox import Sandbox
 
-_Process: TypeAlias = GuardedProcess | ForkedService
+_Process: TypeAlias = TetheredProcess | ForkedService
 
 _START_SECONDS: Final = 90.0
 _POLL_SECONDS: Final = 0.2
@@ -56,7 +56,7 @@ class Supervisor:
         logs: Path,
         environ: Mapping[str, str],
         announce: Callable[[str], None],
-        launch: type[_Process] = GuardedProcess,
+        launch: type[_Process] = TetheredProcess,
     ) -> None:
         self._launch = launch
         self._commands = commands

@@ -22,7 +22,7 @@ from markupsafe import Markup, escape
 
 from notify.templates.formats import FORMAT_FILTERS
 from notify.templates.links import mark, unmark
-from notify.templates.positions import GUARDS
+from notify.templates.positions import SANITIZERS
 from notify.templates.text_numbers import (
     AlphabeticalText,
     comparable,
@@ -133,7 +133,7 @@ def _on_unmarked(test: Callable[..., bool]) -> Callable[..., bool]:
 FILTERS: Final[Mapping[str, Any]] = {
     **{name: _JINJA.filters[name] for name in _BUILT_IN.split()},
     **FORMAT_FILTERS,
-    **GUARDS,
+    **SANITIZERS,
     "nl2br": _nl2br,
     "slack_escape": _slack,
     "sort": _sort,

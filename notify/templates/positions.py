@@ -1,4 +1,4 @@
-"""Where a value may appear in HTML and JSON, and the guards that keep it in its place."""
+"""Where a value may appear in HTML and JSON, and the sanitizers that keep it in its place."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -67,9 +67,9 @@ _AFTER_HOST: Final = re.compile(
 
 
 def check_positions(tree: nodes.Template, name: str) -> Iterator[tuple[int, str]]:
-    """Yields the line and problem of each misplaced value. Adds guards to HTML and to links."""
+    """Yields the line and problem of each misplaced value. Adds sanitizers to HTML and to links."""
     if name.rpartition("/")[2] == "link.txt":
-        _guard_link_file(tree)
+        _sanitize_link_file(tree)
     if not name.endswith((".html", ".json")):
         return
     # Rebuild the file's text with a marker for each value, block and included file.
@@ -83,7 +83,7 @@ def check_positions(tree: nodes.Template, name: str) -> Iterator[tuple[int, str]
                 text += _MARK.format(len(marked))
                 marked.append(part)
     if name.endswith(".html"):
-        yield from _guard_html(tree, text, marked)
+        yield from _sanitize_html(tree, text, marked)
         return
     for match in _MISPLACED_IN_JSON.finditer(text):
         for number in _numbers(_MARKS, match[0]):
@@ -112,23 +112,27 @@ def _numbers(pattern: re.Pattern[str], text: str) -> set[int]:
     return {int(number) for number in pattern.findall(text)}
 
 
-def _guard_html(
+def _sanitize_html(
     tree: nodes.Template, text: str, marked: list[nodes.Node]
 ) -> Iterator[tuple[int, str]]:
-    """Reports the values in unsafe positions, and wraps those in attributes in a guard."""
+    """Reports the values in unsafe positions, and wraps those in attributes in a sanitizer."""
     positions = _HtmlPositions(marked, text)
-    unguarded = set(range(len(marked))) - positions.guards.keys()
+    unsanitized = set(range(len(marked))) - positions.sanitizers.keys()
     in_tags = _numbers(_AFTER_BRACKET, text)
     in_comments = positions.in_comments - in_tags
-    for number in in_tags | unguarded:
+    for number in in_tags | unsanitized:
         yield marked[number].lineno, _IN_COMMENT if number in in_comments else _MISPLACED
-    by_node = {id(marked[number]): guard for number, guard in positions.guards.items() if guard}
+    by_node = {
+        id(marked[number]): sanitizer
+        for number, sanitizer in positions.sanitizers.items()
+        if sanitizer
+    }
     for output in tree.find_all(nodes.Output):
         for index, part in enumerate(output.nodes):
-            if guard := by_node.get(id(part)):
-                source = _tenants_property(part) if guard == "link" else None
+            if sanitizer := by_node.get(id(part)):
+                source = _tenants_property(part) if sanitizer == "link" else None
                 output.nodes[index] = filtered(
-                    part, guard, *([nodes.Const(source)] if source else [])
+                    part, sanitizer, *([nodes.Const(source)] if source else [])
                 )
 
 
@@ -142,7 +146,7 @@ def _tenants_property(node: nodes.Node | None) -> str | None:
     return None
 
 
-def _guard_link_file(tree: nodes.Template) -> None:
+def _sanitize_link_file(tree: nodes.Template) -> None:
     """Percent-encodes each value, so that it cannot change the host or path of the link."""
     for output in tree.find_all(nodes.Output):
         for index, part in enumerate(output.nodes):
@@ -163,7 +167,7 @@ class _HtmlPositions(HTMLParser):
     def __init__(self, marked: list[nodes.Node], text: str) -> None:
         super().__init__()
         self.marked = marked
-        self.guards: dict[int, str] = {}
+        self.sanitizers: dict[int, str] = {}
         self.in_comments: set[int] = set()
         self.raw = ""
         self.feed(text)
@@ -172,35 +176,35 @@ class _HtmlPositions(HTMLParser):
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         self.raw = tag if tag in ("script", "style") else ""
         for name, value in attrs:
-            guards = {}
+            sanitizers = {}
             if (tag, name) in _LINKS:
-                guards = self._link_guards(value or "")
+                sanitizers = self._link_sanitizers(value or "")
             elif name in _ATTRIBUTES.split(", "):
                 # A macro's output is not escaped otherwise, and could close the quotes.
-                guards = dict.fromkeys(_numbers(_MARKS, value or ""), "forceescape")
+                sanitizers = dict.fromkeys(_numbers(_MARKS, value or ""), "forceescape")
             elif name in _COLOR_ATTRIBUTES:
-                guards = self._color_guards(value or "")
-            for number, guard in guards.items():
+                sanitizers = self._color_sanitizers(value or "")
+            for number, sanitizer in sanitizers.items():
                 if isinstance(self.marked[number], nodes.Expr):
-                    self.guards[number] = guard
+                    self.sanitizers[number] = sanitizer
 
-    def _link_guards(self, target: str) -> dict[int, str]:
+    def _link_sanitizers(self, target: str) -> dict[int, str]:
         if whole := _MARKS.fullmatch(target):
             return {int(whole[1]): "link"}
         origin = _ORIGIN.match(target)
         if origin is None:
             return {}
-        guards = {int(origin["url"]): "link"} if origin["url"] else {}
+        sanitizers = {int(origin["url"]): "link"} if origin["url"] else {}
         for match in _MARKS.finditer(target, origin.end()):
             node = self.marked[int(match[1])]
             encoded = isinstance(node, nodes.Filter) and node.name == "urlencode"
             part = "query" if re.search("[?#&]", target[: match.start()]) else "path"
             if part == "path" and origin["contact"]:
                 part = "mailbox" if origin["contact"].lower() == "mailto" else "phone"
-            guards[int(match[1])] = f"_encoded_{part}" if encoded else f"_{part}"
-        return guards
+            sanitizers[int(match[1])] = f"_encoded_{part}" if encoded else f"_{part}"
+        return sanitizers
 
-    def _color_guards(self, text: str) -> dict[int, str]:
+    def _color_sanitizers(self, text: str) -> dict[int, str]:
         return {n: "_color" for n in _numbers(_MARKS, text) if _is_tenants_color(self.marked[n])}
 
     def handle_endtag(self, tag: str) -> None:
@@ -208,9 +212,9 @@ class _HtmlPositions(HTMLParser):
 
     def handle_data(self, data: str) -> None:
         if not self.raw:
-            self.guards |= dict.fromkeys(_numbers(_MARKS, data), "")
+            self.sanitizers |= dict.fromkeys(_numbers(_MARKS, data), "")
         elif self.raw == "style":
-            self.guards |= self._color_guards(data)
+            self.sanitizers |= self._color_sanitizers(data)
 
     def handle_comment(self, data: str) -> None:
         """Outlook reads the inside of a conditional comment as HTML, so the same rules apply."""
@@ -219,8 +223,10 @@ class _HtmlPositions(HTMLParser):
             self.in_comments |= _numbers(_MARKS, data)
             return
         could_end_it = _numbers(_BEFORE_BRACKET, data)
-        inside = _HtmlPositions(self.marked, conditional[1]).guards
-        self.guards |= {n: guard for n, guard in inside.items() if n not in could_end_it}
+        inside = _HtmlPositions(self.marked, conditional[1]).sanitizers
+        self.sanitizers |= {
+            n: sanitizer for n, sanitizer in inside.items() if n not in could_end_it
+        }
 
 
 def _is_tenants_color(node: nodes.Node | None) -> bool:
@@ -233,7 +239,7 @@ def _is_tenants_color(node: nodes.Node | None) -> bool:
     return False
 
 
-# The guards
+# The sanitizers
 
 
 def _check_color(value: Any) -> str:
@@ -296,7 +302,7 @@ def _segment(encoded: str) -> str:
     return segment
 
 
-GUARDS: Final[Mapping[str, Callable[[Any], Any]]] = {
+SANITIZERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "link": _check_link,
     "_color": _check_color,
     "_query": lambda value: _in_query(_encode(value)),

@@ -100,7 +100,7 @@ def test_every_error_says_something_by_itself() -> None:
 
 
 @pytest.mark.parametrize(
-    "module", ["notify.testing.sandbox.__main__", "notify.local.servers.guard", "notify.errors"]
+    "module", ["notify.testing.sandbox.__main__", "notify.local.servers.tether", "notify.errors"]
 )
 def test_small_programs_do_not_load_the_pipeline(module: str) -> None:
     """They are started often, and by others; the surface is imported when it is used."""

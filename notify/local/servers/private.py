@@ -214,7 +214,7 @@ def _require(server: ServerProcess | None) -> ServerProcess:
 
 @contextmanager
 def lock_directory(directory: Path) -> Iterator[int]:
-    """Locks a data directory, and yields the lock's descriptor for the servers' guards to share.
+    """Locks a data directory, and yields the lock's descriptor for the servers' tethers to share.
 
     A directory whose owner was killed thus stays locked until its servers are gone, and two
     servers never work on the same files.

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from notify.errors import Unavailable
-from notify.local.servers import guard
+from notify.local.servers import tether
 
 # On a busy machine RabbitMQ can take over a minute. A server that ends is noticed at once.
 START_SECONDS = 150.0
@@ -30,8 +30,8 @@ _ERROR_LINE = re.compile(r"error|fail|fatal|cannot|denied|not found|unsupported"
 _MAX_QUOTE = 200
 
 
-class GuardedProcess:
-    """A command that runs below ``guard.py``; ``pid`` is the command's own, not the guard's."""
+class TetheredProcess:
+    """A command that runs below ``tether.py``; ``pid`` is the command's own, not the tether's."""
 
     def __init__(
         self,
@@ -42,11 +42,11 @@ class GuardedProcess:
         env: Mapping[str, str],
         held: Sequence[int] = (),
     ) -> None:
-        """``held`` are descriptors that the guard, not the command, keeps open to its end."""
+        """``held`` are descriptors that the tether, not the command, keeps open to its end."""
         self.log = log
         with log.open("wb") as output:
-            self._guard = subprocess.Popen(
-                [sys.executable, "-I", "-S", guard.__file__, str(os.getpid()), *command],
+            self._tether = subprocess.Popen(
+                [sys.executable, "-I", "-S", tether.__file__, str(os.getpid()), *command],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=output,
@@ -55,9 +55,9 @@ class GuardedProcess:
                 pass_fds=held,
                 start_new_session=True,
             )
-        assert self._guard.stdout is not None
+        assert self._tether.stdout is not None
         try:
-            with self._guard.stdout as report:
+            with self._tether.stdout as report:
                 line = report.readline()
             if not line:
                 raise Unavailable(f"{command[0]} could not be started; see {log}")
@@ -67,7 +67,7 @@ class GuardedProcess:
             raise
 
     def alive(self) -> bool:
-        return self._guard.poll() is None
+        return self._tether.poll() is None
 
     def ask_to_stop(self) -> None:
         self._signal(signal.SIGTERM)
@@ -76,24 +76,24 @@ class GuardedProcess:
         """Asks the command to end, waits for it, and kills what does not."""
         self.ask_to_stop()
         try:
-            self._guard.wait(timeout)
+            self._tether.wait(timeout)
         except subprocess.TimeoutExpired:
             self._signal(signal.SIGKILL)
-            self._guard.wait()
+            self._tether.wait()
         finally:
             self.abandon()
 
     def kill(self) -> None:
         """Ends the command the way a crash would."""
         self._signal(signal.SIGKILL)
-        self._guard.wait()
+        self._tether.wait()
         self.abandon()
 
     def abandon(self) -> None:
-        """Lets go of the guard's pipe: it stops the command by itself, whatever we do next."""
-        if self._guard.stdin is not None:
+        """Lets go of the tether's pipe: it stops the command by itself, whatever we do next."""
+        if self._tether.stdin is not None:
             with suppress(BrokenPipeError):
-                self._guard.stdin.close()
+                self._tether.stdin.close()
 
     def _signal(self, number: signal.Signals) -> None:
         if self.alive():
@@ -123,7 +123,7 @@ class ServerProcess:
         self.name = program.name
         self._program = program
         self._lock = lock
-        self._process: GuardedProcess | None = None
+        self._process: TetheredProcess | None = None
 
     @property
     def pid(self) -> int:
@@ -136,7 +136,7 @@ class ServerProcess:
         if self._process is not None and self._process.alive():
             raise Unavailable(f"{self.name} is running already")
         program = self._program
-        self._process = GuardedProcess(
+        self._process = TetheredProcess(
             program.command,
             log=program.log,
             cwd=program.directory,

@@ -61,7 +61,7 @@ class AddressForbidden(Exception):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class AddressGuard:
+class AddressPolicy:
     """Permits public addresses on ``ports``, and the networks in ``allow`` on any port."""
 
     allow: tuple[Network, ...] = ()

@@ -11,7 +11,7 @@ from notify.core.directory.endpoint_headers import origin_of
 from notify.core.directory.endpoints import SIGNED, Credentials, chat_text
 from notify.core.notification import Notification
 from notify.core.outcomes import Accepted
-from notify.providers.http.addresses import AddressForbidden, AddressGuard
+from notify.providers.http.addresses import AddressForbidden, AddressPolicy
 from notify.providers.http_provider import HttpProvider
 from notify.providers.rotating import RotatingProvider
 
@@ -62,8 +62,8 @@ def check_address(url: str, settings: EndpointProvider) -> None:
         raise AddressForbidden(f"must begin with {' or '.join(settings.schemes)}")
     if settings.sandbox and not is_loopback(host):
         return
-    guard = AddressGuard.of(settings)
-    if guard.leaves_to_proxy(url):
+    address_policy = AddressPolicy.of(settings)
+    if address_policy.leaves_to_proxy(url):
         return
     if settings.proxy and scheme == "http":
         raise AddressForbidden("must begin with https, because webhooks go through a proxy")
@@ -74,6 +74,6 @@ def check_address(url: str, settings: EndpointProvider) -> None:
     try:
         with suppress(OSError, UnicodeError):
             for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
-                guard.check(str(address[0]), port)
+                address_policy.check(str(address[0]), port)
     except AddressForbidden:
         raise refusal from None

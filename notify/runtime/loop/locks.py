@@ -38,14 +38,14 @@ class Lock:
     """A lock that a greenlet may hold while it parks."""
 
     def __init__(self) -> None:
-        self._guard = threading.Lock()
-        self._released = Condition(self._guard)
+        self._state_lock = threading.Lock()
+        self._released = Condition(self._state_lock)
         self._held = False
 
     def acquire(self, timeout: float | None = None) -> bool:
         """Returns False if the lock is still held after ``timeout`` seconds."""
         give_up = None if timeout is None else monotonic() + timeout
-        with self._guard:
+        with self._state_lock:
             while self._held:
                 remaining = None if give_up is None else give_up - monotonic()
                 if remaining is not None and remaining <= 0:
@@ -55,7 +55,7 @@ class Lock:
             return True
 
     def release(self) -> None:
-        with self._guard:
+        with self._state_lock:
             self._held = False
             self._released.notify()
 

@@ -73,7 +73,7 @@ class PrefetchQueue(Queue):
         return super().consume(consumer_tag, named, *arguments, **options)
 
 
-class GuardedMessage(pyamqp.Message):
+class LimitedMessage(pyamqp.Message):
     """A message that refuses a compressed body, and JSON that is nested too deeply.
 
     Kombu decompresses without a limit, before anybody has seen the message: 337 bytes of bzip2
@@ -91,8 +91,8 @@ class GuardedMessage(pyamqp.Message):
         return super().decode()
 
 
-class GuardedChannel(pyamqp.Channel):
-    Message: Any = GuardedMessage
+class LimitedChannel(pyamqp.Channel):
+    Message: Any = LimitedMessage
     write_acks = write_acks
     _cancelled_tags: tuple[str, ...] = ()
 
@@ -114,7 +114,7 @@ class GuardedChannel(pyamqp.Channel):
 
 class AmqpConnection(pyamqp.Connection):
     def Channel(self, *arguments: Any, **options: Any) -> Any:  # type: ignore[override]
-        return GuardedChannel(*arguments, **options)
+        return LimitedChannel(*arguments, **options)
 
     def Transport(
         self, host: str, connect_timeout: float, ssl: Any = False, *rest: Any, **options: Any

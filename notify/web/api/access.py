@@ -23,7 +23,7 @@ BODY_PROBLEMS: Final = ("malformed", "too-large", "unsupported-encoding")
 Responder = Callable[[Any, Request], Coroutine[Any, Any, Response]]
 
 
-class GuardedRoute(APIRoute):
+class CheckedRoute(APIRoute):
     """A route that checks who is calling, and accepts only JSON within its limits.
 
     FastAPI parses a body before it calls dependencies. This class authorizes the request first, so
@@ -31,12 +31,12 @@ class GuardedRoute(APIRoute):
     """
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        check, respond = self.guard(), self.responder()
+        check, respond = self.checker(), self.responder()
         model, strays = body_model(self), StrayParameters(self)
         # The limits change only with the settings, which a reload replaces.
         known: tuple[Settings, BodyLimits] | None = None
 
-        async def guarded(request: Request) -> Response:
+        async def check_and_respond(request: Request) -> Response:
             nonlocal known
             check(request)
             body = None
@@ -52,9 +52,9 @@ class GuardedRoute(APIRoute):
                 response.headers["Notify-Test-Key"] = "true"
             return response
 
-        return guarded
+        return check_and_respond
 
-    def guard(self) -> Callable[[Request], None]:
+    def checker(self) -> Callable[[Request], None]:
         """Returns what checks a request, and sets its ``auth`` or raises ``ProblemError``."""
         raise NotImplementedError
 
@@ -66,10 +66,10 @@ class GuardedRoute(APIRoute):
         )
 
 
-class KeyedRoute(GuardedRoute):
+class KeyedRoute(CheckedRoute):
     """A route that needs an API key with a scope."""
 
-    def guard(self) -> Callable[[Request], None]:
+    def checker(self) -> Callable[[Request], None]:
         scopes = self._scopes()
 
         def check_key(request: Request) -> None:

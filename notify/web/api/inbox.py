@@ -19,7 +19,7 @@ from notify.core.directory.person import person_key
 from notify.core.workflows.inbox import INBOX_CHANNEL, InboxPage
 from notify.intake.permissions import id_from_text
 from notify.operations.people.inbox import PersonInbox
-from notify.web.api.access import BODY_PROBLEMS, GuardedRoute, KeyedRoute, PeopleKey, Responder
+from notify.web.api.access import BODY_PROBLEMS, CheckedRoute, KeyedRoute, PeopleKey, Responder
 from notify.web.api.inbox_models import (
     InboxChange,
     InboxListing,
@@ -207,11 +207,11 @@ def _cors_headers(request: Request) -> dict[str, str]:
     return headers
 
 
-class LinkRoute(GuardedRoute):
+class LinkRoute(CheckedRoute):
     """A route for whoever has a valid inbox token. Pages of the configured origins can read all
     its responses, so that they can tell an expired token from a network error."""
 
-    def guard(self) -> Callable[[Request], None]:
+    def checker(self) -> Callable[[Request], None]:
         def check_token(request: Request) -> None:
             settings = request.app.state.services.settings
             request.state.problem_headers = _HEADERS | _cors_headers(request)

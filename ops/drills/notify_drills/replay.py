@@ -14,7 +14,7 @@ from notify.batches.store import BatchStore
 from notify.core.outcomes import Reason
 from notify.errors import NotifyError
 from notify.local.processes import notify
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from notify_drills.site import DrillSite
 from notify_drills.traffic import PlannedFate, TrafficItem
 
@@ -105,7 +105,7 @@ def replay(
             return 0 if batch is None else batch.sent
 
         def run(log: str, enough: Callable[[], bool]) -> int:
-            process = GuardedProcess(
+            process = TetheredProcess(
                 notify(*command, "--yes"),
                 log=site.directory / "log" / log,
                 cwd=Path.cwd(),

@@ -9,7 +9,7 @@ class DrillThread(ABC):
 
     def __init__(self, name: str) -> None:
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._guarded, name=name, daemon=True)
+        self._thread = threading.Thread(target=self._run_and_keep_error, name=name, daemon=True)
         self.error: Exception | None = None
 
     def start(self) -> None:
@@ -24,7 +24,7 @@ class DrillThread(ABC):
     def _run(self) -> None:
         """Returns soon after ``_stopping`` is set."""
 
-    def _guarded(self) -> None:
+    def _run_and_keep_error(self) -> None:
         try:
             self._run()
         except Exception as error:

@@ -21,7 +21,7 @@ from playwright.sync_api import expect
 
 from notify import Client, People, load_settings
 from notify.local.servers.ports import choose
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from notify.stores import Stores
 from notify.testing.sandbox import SandboxClient
 from tests.support.deployment import sms
@@ -70,7 +70,7 @@ def up(servers, tmp_path_factory):
 
     with ExitStack() as stack:
         command = [sys.executable, "-m", "notify", "up"]
-        process = GuardedProcess(
+        process = TetheredProcess(
             command, log=log, cwd=directory, env=environ | servers.environment()
         )
         stack.callback(delete_virtual_host)
@@ -147,7 +147,7 @@ def test_the_tutorial(up, browser):
     save_files("Show the inbox", up.directory, up.port)
     serve, third = scripts("Show the inbox")
     command = in_terminal(f"exec {serve.strip().removesuffix('&')}")
-    editor = GuardedProcess(command, log=up.directory / "sh.log", cwd=up.directory, env=up.environ)
+    editor = TetheredProcess(command, log=up.directory / "sh.log", cwd=up.directory, env=up.environ)
     with ExitStack() as stack:
         stack.callback(editor.stop, 60)
         stack.callback(editor.ask_to_stop)

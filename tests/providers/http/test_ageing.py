@@ -10,7 +10,7 @@ import pytest
 
 from notify.core.outcomes import DeliveryFailure
 from notify.providers.http import client as http
-from notify.providers.http.addresses import AddressGuard
+from notify.providers.http.addresses import AddressPolicy
 from tests.support.looping import results
 from tests.support.providers.peers import OK, Peer, answering, reading
 from tests.support.providers.values import hook_settings
@@ -56,8 +56,8 @@ def test_nothing_holds_the_body_of_a_failed_request(run, serve, allowed, proxied
     body = bytes(1000)
     references = sys.getrefcount(body)
     with Peer(serve) as peer:
-        guard = AddressGuard.of(hook_settings()) if allowed else AddressGuard()
-        client = http.HttpClient(guard=guard, proxy=peer.url if proxied else None)
+        address_policy = AddressPolicy.of(hook_settings()) if allowed else AddressPolicy()
+        client = http.HttpClient(address_policy=address_policy, proxy=peer.url if proxied else None)
         run(send)
     remaining = sys.getrefcount(body)
     assert remaining == references

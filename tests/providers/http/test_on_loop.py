@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from notify.core.outcomes import PermanentFailure, Reason
-from notify.providers.http.addresses import AddressGuard
+from notify.providers.http.addresses import AddressPolicy
 from notify.providers.http.client import HttpClient, Request
 from notify.providers.http.tokens import Token, TokenCache
 from notify.runtime.loop import in_thread
@@ -51,7 +51,7 @@ def test_a_request_that_follows_an_abandoned_response_at_once_is_sent(loop):
 
 
 def test_a_guarded_client_cannot_use_the_connection_of_an_unguarded_one(loop):
-    trusted, guarded = HttpClient(), HttpClient(guard=AddressGuard())
+    trusted, guarded = HttpClient(), HttpClient(address_policy=AddressPolicy())
     with Peer(answering(OK, OK)) as peer:
         request = Request(url=peer.url)
         assert results(loop, partial(trusted.send, request, 60))[0].status == 200
@@ -78,7 +78,7 @@ _SILENT_NAMES = """
 import fcntl, ipaddress, os, socket, struct, threading
 from functools import partial
 from notify.runtime.loop.runner import EventLoop
-from notify.providers.http.addresses import AddressGuard
+from notify.providers.http.addresses import AddressPolicy
 from notify.providers.http.client import HttpClient, Request
 from tests.support.looping import results, start
 from tests.support.providers.peers import OK, Peer, answering
@@ -97,7 +97,7 @@ def answer():
             server.sendto(head + question + record, sender)
 threading.Thread(target=answer, daemon=True).start()
 loop = EventLoop()
-client = HttpClient(guard=AddressGuard(allow=(ipaddress.ip_network("127.0.0.0/8"),)))
+client = HttpClient(address_policy=AddressPolicy(allow=(ipaddress.ip_network("127.0.0.0/8"),)))
 def send(url, deadline):
     return partial(client.send, Request(url=url), deadline)
 hanging = start(loop, *(send(f"http://slow{n}.example/", 25) for n in range(24)))

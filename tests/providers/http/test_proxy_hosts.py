@@ -10,7 +10,7 @@ from notify.config.providers import EndpointProvider
 from notify.core.directory.endpoints import new_secret
 from notify.core.placeholders import callback_host
 from notify.providers import build_provider
-from notify.providers.http.addresses import AddressForbidden, AddressGuard
+from notify.providers.http.addresses import AddressForbidden, AddressPolicy
 from notify.providers.webhooks.endpoints import check_address
 from tests.support.providers.name_lookups import Resolver
 from tests.support.providers.peers import OK, Peer, answering
@@ -72,7 +72,7 @@ def test_other_hosts_keep_the_address_check(monkeypatch):
     ],
 )
 def test_which_urls_have_a_listed_host(origin, listed):
-    assert AddressGuard(proxy_hosts=LISTED).leaves_to_proxy(f"https://{origin}/x") is listed
+    assert AddressPolicy(proxy_hosts=LISTED).leaves_to_proxy(f"https://{origin}/x") is listed
 
 
 @pytest.mark.parametrize("host", ["*", "", "127.0.0.1", "*.1", "::1", "https://a.test", "a.test:1"])
@@ -85,7 +85,7 @@ def test_the_list_needs_a_proxy():
     with pytest.raises(ValueError, match="proxy_hosts: needs proxy"):
         hook_settings(proxy_hosts=LISTED)
     switched_off = hook_settings(proxy="", proxy_hosts=LISTED)
-    assert not AddressGuard.of(switched_off).leaves_to_proxy("https://hooks.test/")
+    assert not AddressPolicy.of(switched_off).leaves_to_proxy("https://hooks.test/")
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import InvalidNotification
 from notify.providers import build_provider
-from notify.providers.http.addresses import FORBIDDEN, AddressForbidden, AddressGuard, is_public
+from notify.providers.http.addresses import FORBIDDEN, AddressForbidden, AddressPolicy, is_public
 from tests.support.providers.name_lookups import Opened, Resolver
 from tests.support.providers.peers import OK, Peer, answering
 from tests.support.providers.values import failure, hook, hook_settings, kind
@@ -77,13 +77,13 @@ SPECIAL = [
 
 @pytest.mark.parametrize("address", PUBLIC)
 def test_public_addresses(address: str) -> None:
-    AddressGuard().check(address, 443)
+    AddressPolicy().check(address, 443)
 
 
 @pytest.mark.parametrize("address", SPECIAL)
 def test_special_addresses(address: str) -> None:
     with pytest.raises(AddressForbidden, match=r"^address not allowed$"):
-        AddressGuard().check(address, 443)
+        AddressPolicy().check(address, 443)
 
 
 @pytest.mark.parametrize("network", FORBIDDEN, ids=str)
@@ -117,22 +117,22 @@ def test_nothing_public_is_private_to_python(address: Any) -> None:
 
 
 def test_what_is_allowed_is_allowed_on_every_port() -> None:
-    guard = AddressGuard(allow=(ip_network("10.20.0.0/16"), ip_network("64:ff9b::/96")))
+    address_policy = AddressPolicy(allow=(ip_network("10.20.0.0/16"), ip_network("64:ff9b::/96")))
     for address in ("10.20.255.255", "64:ff9b::8.8.8.8", "8.8.8.8"):
-        guard.check(address, 443)
-    guard.check("10.20.0.1", 6379)
+        address_policy.check(address, 443)
+    address_policy.check("10.20.0.1", 6379)
     for address in ("10.21.0.1", "::ffff:10.20.0.1", "::10.20.0.1", "127.0.0.1"):
         with pytest.raises(AddressForbidden, match="address"):
-            guard.check(address, 443)
+            address_policy.check(address, 443)
     with pytest.raises(AddressForbidden, match="port"):
-        guard.check("8.8.8.8", 6379)
+        address_policy.check("8.8.8.8", 6379)
 
 
 @pytest.mark.parametrize("port", [0, 22, 25, 6379, 8080, 65535])
 def test_ports(port: int) -> None:
     with pytest.raises(AddressForbidden, match=r"^port not allowed$"):
-        AddressGuard().check("8.8.8.8", port)
-    AddressGuard(ports=(port,)).check("8.8.8.8", port)
+        AddressPolicy().check("8.8.8.8", port)
+    AddressPolicy(ports=(port,)).check("8.8.8.8", port)
 
 
 # What follows goes through a whole attempt.
@@ -212,7 +212,7 @@ def test_special_addresses_in_urls(url: str) -> None:
     ],
 )
 def test_odd_hosts_lead_nowhere(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Refused as URLs, by the resolver, or by the guard: never connected to."""
+    """Refused as URLs, by the resolver, or by the policy: never connected to."""
     opened = Opened(monkeypatch)
     try:
         notification = hook(url)

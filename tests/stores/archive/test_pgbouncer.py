@@ -15,7 +15,7 @@ from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.errors import StoreUnavailable
 from notify.local.servers import ports, programs
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from notify.stores.archive import DeadLetterFilter, DeadLetterStore, RecordStore, psycopg_internals
 from notify.stores.archive.copying import copy_archive
 from notify.stores.archive.database import Database, time_limit
@@ -56,7 +56,7 @@ def pgbouncer(postgres):
             for path in (directory, config, users):
                 shutil.chown(path, ACCOUNT)
         command = [*as_account(), str(program), str(config)]
-        process = GuardedProcess(command, log=log, cwd=Path("/"), env=dict(os.environ))
+        process = TetheredProcess(command, log=log, cwd=Path("/"), env=dict(os.environ))
         stack.callback(process.kill)
         eventually(lambda: "process up" in log.read_text(), "PgBouncer", 60)
         yield port

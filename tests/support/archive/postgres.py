@@ -21,7 +21,7 @@ from uuid import uuid4
 import psycopg
 
 from notify.local.servers import ports
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from notify.stores.archive import DeadLetterStore
 from tests.support.waiting import eventually
 
@@ -120,7 +120,7 @@ class PostgresServer:
         settings |= {"ssl_cert_file": self.certificate, "ssl_key_file": self.key}
         given = [f"--{name}={value}" for name, value in settings.items()]
         command = [*as_account(), str(programs() / "postgres"), "-D", str(self.data)]
-        self._process = GuardedProcess(
+        self._process = TetheredProcess(
             [*command, *given, *options],
             log=Path(f"{self.directory}.log"),
             cwd=Path("/"),

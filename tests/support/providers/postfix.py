@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from notify.local.servers import ports
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from tests.support.waiting import eventually
 
 MAIN = """
@@ -97,7 +97,7 @@ def running(settings: str = "", services: str = "") -> Iterator[Postfix]:
             os.utime(file, (0, 0))  # Postfix waits for a file that is new, in case it is growing.
         postfix.run("postfix", "post-install", "create-missing")
         master = Path(postfix.run("postconf", "-h", "daemon_directory").strip(), "master")
-        process = GuardedProcess(
+        process = TetheredProcess(
             [str(master), "-c", name, "-d"], log=folder / "log", cwd=folder, env=dict(os.environ)
         )
         try:

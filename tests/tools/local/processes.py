@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from notify.local.servers import guard
+from notify.local.servers import tether
 
 LISTEN = "0A"
 
@@ -41,7 +41,7 @@ def _command(pid: int) -> str:
 
 def family(pid: int) -> set[int]:
     """All processes below this one."""
-    return set(guard.descendants(pid))
+    return set(tether.descendants(pid))
 
 
 def listening_addresses(pids: Iterable[int]) -> set[tuple[str, int]]:

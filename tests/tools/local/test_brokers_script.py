@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from tests.tools.local.processes import runs, wait_for
 
 OPS = Path(__file__).parents[3] / "ops"
@@ -216,7 +216,7 @@ def test_the_program_in_the_root_gets_all_that_was_given(
 @AS_ROOT
 @pytest.mark.needs_mounts
 def test_nothing_stays_mounted(bin_directory: Path, node: Path) -> None:
-    with guarded(bin_directory, node) as process:
+    with tethered(bin_directory, node) as process:
         mounts = Path(f"/proc/{process.pid}/mountinfo").read_text()
         assert node.name.replace(" ", r"\040") in mounts
         assert str(bin_directory.parent.parent) not in Path("/proc/self/mountinfo").read_text()
@@ -224,9 +224,9 @@ def test_nothing_stays_mounted(bin_directory: Path, node: Path) -> None:
 
 
 @contextmanager
-def guarded(bin_directory: Path, node: Path) -> Iterator[GuardedProcess]:
+def tethered(bin_directory: Path, node: Path) -> Iterator[TetheredProcess]:
     """A server that says that it runs and goes on, as the private servers start it."""
-    process = GuardedProcess(
+    process = TetheredProcess(
         [server(bin_directory, "echo runs >file; exec sleep 60")],
         log=node / "output.log",
         cwd=node,
@@ -241,16 +241,16 @@ def guarded(bin_directory: Path, node: Path) -> Iterator[GuardedProcess]:
 
 @AS_ROOT
 @pytest.mark.needs_mounts
-def test_it_does_not_outlive_a_killed_guard(bin_directory: Path, node: Path) -> None:
-    with guarded(bin_directory, node) as process:
-        os.kill(process._guard.pid, 9)
+def test_it_does_not_outlive_a_killed_tether(bin_directory: Path, node: Path) -> None:
+    with tethered(bin_directory, node) as process:
+        os.kill(process._tether.pid, 9)
         wait_for(lambda: not runs(process.pid), "its end", 5)
 
 
 @AS_ROOT
 @pytest.mark.needs_mounts
 def test_a_signal_reaches_the_program_itself(bin_directory: Path, node: Path) -> None:
-    with guarded(bin_directory, node) as process:
+    with tethered(bin_directory, node) as process:
         process.ask_to_stop()
         wait_for(lambda: not runs(process.pid), "its end", 3)
 

@@ -43,11 +43,11 @@ def owner(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
 
 
 def processes_of(owner: subprocess.Popen[str]) -> set[int]:
-    """Once the servers are ready: their guards and all below, after a look at who is there."""
+    """Once the servers are ready: their tethers and all below, after a look at who is there."""
     assert int(read_line(owner))
     found = family(owner.pid)
     commands = " ".join(survivors(found))
-    for name in ("guard.py", "beam.smp", "erl_child_setup", "inet_gethost", "epmd", "redis"):
+    for name in ("tether.py", "beam.smp", "erl_child_setup", "inet_gethost", "epmd", "redis"):
         assert name in commands
     return found
 
@@ -64,11 +64,11 @@ def test_a_killed_owner_takes_all_with_it(owner: subprocess.Popen[str], tmp_path
     assert_all_gone(processes, tmp_path)
 
 
-def test_even_when_the_guards_are_killed_too(owner: subprocess.Popen[str], tmp_path: Path) -> None:
+def test_even_when_the_tethers_are_killed_too(owner: subprocess.Popen[str], tmp_path: Path) -> None:
     processes = processes_of(owner)
     owner.send_signal(signal.SIGSTOP)
-    for guard in (pid for pid in processes if "guard.py" in " ".join(survivors([pid]))):
-        os.kill(guard, signal.SIGKILL)
+    for tether in (pid for pid in processes if "tether.py" in " ".join(survivors([pid]))):
+        os.kill(tether, signal.SIGKILL)
     owner.kill()
     assert_all_gone(processes, tmp_path)
 

@@ -23,7 +23,7 @@ import requests
 from hatchling.builders.wheel import WheelBuilder
 
 from notify.config.settings import MetricsSettings
-from notify.local.servers.process import GuardedProcess
+from notify.local.servers.process import TetheredProcess
 from notify.testing.sandbox import read_record
 from notify.web.api.browser_scripts import SCRIPTS
 from tests.support.deployment import ROOT
@@ -127,7 +127,7 @@ def both(installed, servers, tmp_path_factory):
     with ExitStack() as stack:
         stack.callback(delete_virtual_host, initialised, servers)
         running = [
-            GuardedProcess(command.split(), log=each.log, cwd=each.directory, env=each.environ)
+            TetheredProcess(command.split(), log=each.log, cwd=each.directory, env=each.environ)
             for each, command in ((bare, "notify up --hello"), (initialised, "notify up --verbose"))
         ]
         for process in running:
@@ -287,7 +287,7 @@ def test_three_commands_lead_to_an_email_at_a_real_mail_server(installed, server
         options = shlex.join(server.options)
         user.run(f'echo "$SECRET" | notify providers add smtp {options} --secret password=-')
         command = ["notify", "up", "--hello"]
-        up = GuardedProcess(command, log=user.log, cwd=user.directory, env=user.environ)
+        up = TetheredProcess(command, log=user.log, cwd=user.directory, env=user.environ)
         stack.callback(delete_virtual_host, user, servers)
         stack.callback(up.stop, 60)
         eventually(lambda: user.instructions() or not up.alive(), "the instructions", 240)

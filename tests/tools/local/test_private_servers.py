@@ -163,7 +163,7 @@ def test_the_next_run_keeps_ports_and_data_and_stops_in_order(tmp_path: Path) ->
     with owner as second:
         assert second == first
         assert take(second, "kept") == b"still here"
-        everything = {pid for guard in owner.pids for pid in (guard, *family(guard))}
+        everything = {pid for tether in owner.pids for pid in (tether, *family(tether))}
     wait_for(lambda: not survivors(everything), "all are gone")
     wait_for(lambda: all(map(ports.is_free, _ports(tmp_path))), "all ports are free")
     assert progress[:2] == ["Redis: starting", "RabbitMQ: starting"]

@@ -1,18 +1,18 @@
 """Run one command that cannot outlive the program that asked for it.
 
-    python -I -S guard.py PARENT_PID COMMAND...
+    python -I -S tether.py PARENT_PID COMMAND...
 
 A program of its own, on the standard library alone, so that it starts fast and still works
 when the parent is gone. The parent holds the other end of standard input. When that closes,
 or the parent's pid is no longer ours, or a signal asks for it, the command's process group
-gets SIGTERM and, after a grace, everything below this process gets SIGKILL. If this guard is
+gets SIGTERM and, after a grace, everything below this process gets SIGKILL. If this tether is
 killed, the kernel kills the command.
 
-The guard does not ask the kernel to be told of its parent's death (PR_SET_PDEATHSIG): that
+The tether does not ask the kernel to be told of its parent's death (PR_SET_PDEATHSIG): that
 signal comes when the *thread* that forked ends, which a pool of threads does all the time.
 
 Standard output carries one line, the command's pid; the command itself writes to what the
-guard has as standard error.
+tether has as standard error.
 """
 
 import ctypes
@@ -62,7 +62,7 @@ def signal_pipe() -> int:
 
 
 def keep_descriptors_from_children() -> None:
-    """The parent may pass descriptors (a lock) that must close when this guard ends."""
+    """The parent may pass descriptors (a lock) that must close when this tether ends."""
     for name in os.listdir("/proc/self/fd"):  # noqa: PTH208 - pathlib starts slowly
         with suppress(OSError):
             os.set_inheritable(int(name), int(name) < 3)
@@ -70,23 +70,23 @@ def keep_descriptors_from_children() -> None:
 
 def spawn(command: list[str]) -> int:
     """Starts the command; returns once it runs, so that no signal to it can be lost."""
-    guard = os.getpid()
+    tether = os.getpid()
     running, closed_by_exec = os.pipe()
     child = os.fork()
     if child == 0:
-        exec_command(command, guard)
+        exec_command(command, tether)
     os.close(closed_by_exec)
     os.read(running, 1)
     os.close(running)
     return child
 
 
-def exec_command(command: list[str], guard: int) -> None:
+def exec_command(command: list[str], tether: int) -> None:
     """Turns this fork into the command; never returns."""
     try:
         os.setsid()
         prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-        if os.getppid() == guard:
+        if os.getppid() == tether:
             os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
             os.dup2(2, 1)
             os.execvp(command[0], command)

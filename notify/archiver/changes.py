@@ -1,4 +1,4 @@
-"""Keeps people, preferences, suppressions and facts the same in Redis and in the archive.
+"""Keeps people, preferences, suppressions and expiring subjects the same in Redis and SQL.
 
 ``ChangeKeeper`` moves changes from the log to the archive, and restores what Redis has lost.
 ``Copier`` finds what Redis has without a change in the log: what 0.4 or earlier has stored,

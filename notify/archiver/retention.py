@@ -23,7 +23,6 @@ from notify.runtime.telemetry.jobs import Job
 from notify.runtime.telemetry.logs import event, safe_traceback
 from notify.stores.archive.acknowledgements import purge_acknowledgements
 from notify.stores.archive.database import Database
-from notify.stores.archive.fact_purge import purge_facts
 from notify.stores.archive.history import purge_audit_log, purge_batches
 from notify.stores.archive.inbox import InboxStore
 from notify.stores.archive.letters.search import DeadLetterFilter
@@ -31,6 +30,7 @@ from notify.stores.archive.letters.store import DeadLetterStore, Purge
 from notify.stores.archive.records import RecordStore
 from notify.stores.archive.records.usage import purge_usage
 from notify.stores.archive.send_ats import purge_stopped_send_ats
+from notify.stores.archive.subject_purge import purge_expired_subjects
 
 log = logging.getLogger(__name__)
 
@@ -88,8 +88,8 @@ def purge(
     purge_usage(store, Month.of(now).plus(-USAGE_MONTHS).start)
     if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
         log.info("purged", extra=event(inbox_items=items))
-    if facts := purge_facts(store, now, stop) + purge_stopped_send_ats(store, stop):
-        log.info("purged", extra=event(facts=facts))
+    if subjects := purge_expired_subjects(store, now, stop) + purge_stopped_send_ats(store, stop):
+        log.info("purged", extra=event(facts=subjects))
     for name, keep, purge_before in (
         ("audit_entries", settings.keep_audit, purge_audit_log),
         ("batches", settings.keep_batches, purge_batches),

@@ -64,11 +64,11 @@ def list_(context: Context, limit: int, as_json: bool) -> None:
     Use "notify batch show" to find out whether all rows were sent.
     """
     batches = BatchStore(context.stores.database)
-    found = [_facts(each) for each in batches.latest(limit)]
+    found = [_json_report(each) for each in batches.latest(limit)]
     show_rows(found, _COLUMNS, as_json=as_json)
 
 
-def _facts(batch: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]:
+def _json_report(batch: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]:
     """``counts`` are the published rows by what became of them."""
     schedule_keys = ("schedule", "planned")
     return {
@@ -142,7 +142,7 @@ def show_batch(
     except LedgerUnavailable as error:
         echo(f"the results of its rows are not available: {error}", err=True)
         counts = {}
-    facts = _facts(batches.get(name), counts) | {"errors": batches.errors(name)}
+    report = _json_report(batches.get(name), counts) | {"errors": batches.errors(name)}
     complete = True
     if outcomes is not None:
         with (
@@ -152,10 +152,10 @@ def show_batch(
             reconciled = reconcile(batch, rows, context.stores, write)
         unaccounted = [{"row": each.number, "id": each.id} for each in reconciled.missing]
         complete = reconciled.rows == batch.total and not unaccounted
-        facts |= {"outcomes": dict(reconciled.counts.most_common()), "unaccounted": unaccounted}
-        facts["reconciled"] = complete
+        report |= {"outcomes": dict(reconciled.counts.most_common()), "unaccounted": unaccounted}
+        report["reconciled"] = complete
     if as_json or outcomes != "-":
-        show_fields(facts, as_json=as_json)
+        show_fields(report, as_json=as_json)
     command.exit(0 if complete else PARTLY)
 
 
@@ -316,8 +316,8 @@ def retry_failed(
         raise UsageError(f"{name} is a replay; to continue it: notify batch resume {name}")
     wanted = DeadLetterFilter(batch=name, state="open", limit=None)
     if not replays.archive.count(wanted, 1):
-        facts = {"batch": name, "done": yes, "results": {}}
-        show(facts, f"{name} has no open dead letters", as_json=as_json)
+        report = {"batch": name, "done": yes, "results": {}}
+        show(report, f"{name} has no open dead letters", as_json=as_json)
         return
     request = ReplayRequest(wanted=wanted, actor=context.by, rate=rate or 0.0, unknown=unknown)
     command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
@@ -338,7 +338,7 @@ def publish_and_report(
 def report(batches: BatchStore, batch: Batch, *, as_json: bool) -> int:
     """Prints how many rows were published; returns the exit code."""
     errors = batches.errors(batch.name)
-    facts = {
+    json_report = {
         "batch": batch.name,
         "state": batch.state,
         "rows": batch.total,
@@ -361,5 +361,5 @@ def report(batches: BatchStore, batch: Batch, *, as_json: bool) -> int:
     if incomplete:
         state = "is published except for these" if batch.is_published else f"is {batch.state}"
         lines.append(f"  batch {batch.name} {state}; to continue: notify batch resume {batch.name}")
-    show(facts, "\n".join(lines), as_json=as_json)
+    show(json_report, "\n".join(lines), as_json=as_json)
     return PARTLY if batch.rejected or incomplete else 0

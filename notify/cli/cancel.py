@@ -239,8 +239,8 @@ def _cancel(
     if request.kind == ID and not report.counts:
         report.notes += _prefix_notes(context, request.value)
     report.notes += [note] if note else []
-    facts = asdict(report) | {"counts": dict(report.counts), "withdrawn": withdrawn}
-    return facts, [*report_lines(report)]
+    json_report = asdict(report) | {"counts": dict(report.counts), "withdrawn": withdrawn}
+    return json_report, [*report_lines(report)]
 
 
 def _prefix_notes(context: Context, id: str) -> list[str]:

@@ -36,10 +36,10 @@ from notify.errors import ConfigError, UsageError
 from notify.lookup.dead_letters import (
     CSV_COLUMNS,
     csv_row,
-    export_facts,
+    export_report,
     format_history,
     letter_history,
-    list_facts,
+    list_report,
 )
 from notify.lookup.naming import addressee
 from notify.stores.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, DeadLetterStore, Purge
@@ -113,15 +113,15 @@ def list_(
     rows = found[:limit]
     if reveal:
         _note_reveal(store, context.by, "dead list", rows)
-    facts = [list_facts(row, reveal) for row in rows]
+    report = [list_report(row, reveal) for row in rows]
     if as_json:
         capped = {"total_is_a_minimum": True} if total > _MAX_COUNTED else {}
-        print_json({"total": min(total, _MAX_COUNTED), **capped, "dead_letters": facts})
+        print_json({"total": min(total, _MAX_COUNTED), **capped, "dead_letters": report})
         return
-    for row, each in zip(rows, facts, strict=True):
+    for row, each in zip(rows, report, strict=True):
         each["recipient"] = addressee(row.letter.kind, each["recipient"], row.letter.labels)
     print_table(
-        list(_LIST_HEADINGS.values()), [[row[name] for name in _LIST_HEADINGS] for row in facts]
+        list(_LIST_HEADINGS.values()), [[row[name] for name in _LIST_HEADINGS] for row in report]
     )
     echo(f"{len(rows)} of {f'more than {_MAX_COUNTED}' if total > _MAX_COUNTED else total}")
     if len(found) > limit:
@@ -225,7 +225,7 @@ def export(context: Context, /, style: str, output: str, reveal: bool, **filters
             if table:
                 table.writerow(csv_row(row, reveal))
             else:
-                file.write(as_json(export_facts(row, reveal)) + "\n")
+                file.write(as_json(export_report(row, reveal)) + "\n")
     echo(f"{written} dead letters in {output}")
 
 

@@ -46,7 +46,7 @@ def doctor(
     severity = worst(findings)
     severities = [finding.severity for finding in findings]
     counts = {each.name.lower(): severities.count(each) for each in reversed(Severity)}
-    facts = {
+    report = {
         "at": datetime.now(UTC).isoformat(timespec="seconds"),
         "worst": severity.name.lower(),
         "counts": counts,
@@ -67,7 +67,7 @@ def doctor(
         lines += [f"{_MARKS[level]}  {check.name}: {first}", *(" " * 10 + line for line in rest)]
     lines.append("" if shown else "nothing to do")
     lines.append(", ".join(f"{number} {name}" for name, number in counts.items() if number))
-    show(facts, "\n".join(lines), as_json=as_json)
+    show(report, "\n".join(lines), as_json=as_json)
     command.exit(_CODES.get(severity, 0))
 
 

@@ -69,7 +69,7 @@ def _endpoints(context: Context) -> Endpoints:
     return Endpoints.on(context.stores, by=context.by)
 
 
-def _facts(endpoint: Endpoint) -> dict[str, Any]:
+def _json_report(endpoint: Endpoint) -> dict[str, Any]:
     """A chat's URL is its password, so URLs are masked."""
     lists = {"events": [*endpoint.events], "header_names": [*endpoint.header_names]}
     codes = {"success_codes": [*endpoint.success_codes]}
@@ -100,7 +100,7 @@ def add(context: Context, /, tenant: str, url: str, as_json: bool, **given: Any)
     """Store an endpoint, and print its secret. Without --event, it gets all events."""
     given["headers"] = _headers(given.pop("lines"))
     given["success_codes"] = [*map(int, given.pop("codes"))]
-    show_fields(_facts(_endpoints(context).create(tenant, url, **given)), as_json=as_json)
+    show_fields(_json_report(_endpoints(context).create(tenant, url, **given)), as_json=as_json)
 
 
 @endpoints.command("list")
@@ -109,7 +109,7 @@ def add(context: Context, /, tenant: str, url: str, as_json: bool, **given: Any)
 @pass_context
 def list_(context: Context, tenant: str, as_json: bool) -> None:
     """List a tenant's endpoints."""
-    show_rows([*map(_facts, _endpoints(context).list(tenant))], _COLUMNS, as_json=as_json)
+    show_rows([*map(_json_report, _endpoints(context).list(tenant))], _COLUMNS, as_json=as_json)
 
 
 @endpoints.command("set")
@@ -137,7 +137,7 @@ def set_(
     codes, is_cleared = [*map(int, given.pop("codes"))], given.pop("no_success_codes")
     given["success_codes"] = codes if codes or is_cleared else None
     changed = _endpoints(context).update(tenant, id, events=events or None, **given)
-    show_fields(_facts(changed), as_json=as_json)
+    show_fields(_json_report(changed), as_json=as_json)
 
 
 @endpoints.command()
@@ -149,7 +149,7 @@ def set_(
 @pass_context
 def rotate(context: Context, /, tenant: str, id: str, as_json: bool, **given: Any) -> None:
     """Give an endpoint a new secret, and print it."""
-    show_fields(_facts(_endpoints(context).rotate(tenant, id, **given)), as_json=as_json)
+    show_fields(_json_report(_endpoints(context).rotate(tenant, id, **given)), as_json=as_json)
 
 
 @endpoints.command()

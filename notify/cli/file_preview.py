@@ -20,7 +20,7 @@ from notify.templates.folder import CONTENT_FIELDS
 _SHOWN_CHARACTERS: Final = 1000
 
 
-def preview_facts(
+def preview_report(
     summary: BatchPreview, layout: Layout, settings: Settings, rate: float
 ) -> dict[str, Any]:
     """Recipients are masked, except for phone numbers that were reformatted and need a look."""
@@ -62,11 +62,11 @@ def _message(line: int, notification: Notification) -> dict[str, Any]:
     }
 
 
-def preview_text(facts: Mapping[str, Any]) -> str:
-    lines = [*layout_lines(facts["layout"])]
-    for message in facts["messages"]:
+def preview_text(report: Mapping[str, Any]) -> str:
+    lines = [*layout_lines(report["layout"])]
+    for message in report["messages"]:
         lines += _message_lines(message)
-    return "\n".join([*lines, *_total_lines(facts), *_warning_lines(facts)])
+    return "\n".join([*lines, *_total_lines(report), *_warning_lines(report)])
 
 
 def _message_lines(message: Mapping[str, Any]) -> Iterator[str]:
@@ -89,30 +89,30 @@ def _message_lines(message: Mapping[str, Any]) -> Iterator[str]:
     yield indent(lines, "  | ", lambda _: True)
 
 
-def _total_lines(facts: Mapping[str, Any]) -> Iterator[str]:
-    for channel, load in facts["channels"].items():
+def _total_lines(report: Mapping[str, Any]) -> Iterator[str]:
+    for channel, load in report["channels"].items():
         segments = f", {counted(load['segments'], 'segment')}" if "segments" in load else ""
         time = load["seconds"]
         at_limits = "no limit is configured" if time is None else f"about {duration(time)}"
         yield f"{channel}: {counted(load['messages'], 'notification')}{segments}; {at_limits}"
-    if rate := facts["rate"]:
-        valid = facts["rows"] - facts["rejected"]
+    if rate := report["rate"]:
+        valid = report["rows"] - report["rejected"]
         yield f"publishing at {rate:g} rows a second: about {duration(valid / rate)}"
 
 
-def _warning_lines(facts: Mapping[str, Any]) -> Iterator[str]:
-    if facts["reformatted"]:
-        yield f"{counted(facts['reformatted'], 'phone number')} reformatted, most changed first:"
-    for each in facts["most_changed"]:
+def _warning_lines(report: Mapping[str, Any]) -> Iterator[str]:
+    if report["reformatted"]:
+        yield f"{counted(report['reformatted'], 'phone number')} reformatted, most changed first:"
+    for each in report["most_changed"]:
         written = "".join(filter(str.isprintable, " ".join(each["written"].split())))
         yield f"  line {each['line']}: {written} is {each['number']}"
     notes = {
-        "not_mobile": f"without a mobile number, first in line {facts['first_not_mobile']}:"
+        "not_mobile": f"without a mobile number, first in line {report['first_not_mobile']}:"
         " SMS may not arrive",
         "repeated_recipients": "with the recipient of an earlier row: each is sent",
         "repeated_ids": "with the id of an earlier row: each id is sent once",
         "rejected": "with an error: not sent",
     }
     for key, note in notes.items():
-        if facts[key]:
-            yield f"{counted(facts[key], 'row')} {note}"
+        if report[key]:
+            yield f"{counted(report[key], 'row')} {note}"

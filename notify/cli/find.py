@@ -18,8 +18,8 @@ from notify.lookup.directory_matches import DirectoryMatches
 from notify.lookup.find_report import (
     RECEIPT_COLUMNS,
     FindReport,
+    find_report,
     gather_report,
-    report_facts,
 )
 from notify.lookup.naming import in_prose, masked_in_prose
 from notify.lookup.replies import RecordedReply
@@ -96,7 +96,7 @@ def find(
             with_standstills=as_json,  # only that form has their advice
         )
     if as_json:
-        print_json(report_facts(report, settings))
+        print_json(find_report(report, settings))
     else:
         _show_report(report, settings)
     command.exit(0 if report.has_matches else FAILED)

@@ -28,7 +28,7 @@ from notify.core.channels import (
 )
 from notify.core.directory.person import ALL_CHANNELS, PERSON_FIELDS, Person
 from notify.errors import NotFound
-from notify.lookup.person_facts import person_facts
+from notify.lookup.person_report import person_report
 from notify.operations.people.people import People
 
 _CHOICES: Final = {"on": True, "off": False, "default": None}
@@ -207,16 +207,16 @@ def device(context: Context, person_id: str, address: str, remove: bool, as_json
 
 
 def _show(found: Person, *, as_json: bool, reveal: bool = False) -> None:
-    facts = person_facts(found, reveal=reveal)
+    report = person_report(found, reveal=reveal)
     if as_json:
-        print_json(facts | {"whatsapp_removed": found.whatsapp_removed})
+        print_json(report | {"whatsapp_removed": found.whatsapp_removed})
         return
-    fields = {name: facts[name] for name in ("id", "name", *PERSON_FIELDS)}
-    fields |= {f"property.{name}": value for name, value in facts["properties"].items()}
+    fields = {name: report[name] for name in ("id", "name", *PERSON_FIELDS)}
+    fields |= {f"property.{name}": value for name, value in report["properties"].items()}
     show_fields(fields, as_json=False)
     if found.devices:
         echo("")
-        devices = zip(facts["devices"], found.devices, strict=True)
+        devices = zip(report["devices"], found.devices, strict=True)
         rows = [(shown["address"], shown["key"], each.renewed_at) for shown, each in devices]
         print_table(("device", "key", "renewed (UTC)"), rows)
     if found.all_preferences:

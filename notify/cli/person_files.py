@@ -110,9 +110,9 @@ def import_(
         lines.append("nothing was imported; repeat with --yes")
     else:
         lines.append(f"{changed} stored or changed, {valid - changed} unchanged")
-    facts = {"done": yes, "valid": valid, "rejected": invalid, "changed": changed}
-    facts |= {"against_opt_outs": contradicting, "opt_ins": opt_ins, "whatsapp_removed": removed}
-    show_import(table, facts, lines, as_json=as_json)
+    report = {"done": yes, "valid": valid, "rejected": invalid, "changed": changed}
+    report |= {"against_opt_outs": contradicting, "opt_ins": opt_ins, "whatsapp_removed": removed}
+    show_import(table, report, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
 
 

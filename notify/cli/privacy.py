@@ -91,11 +91,11 @@ def show_person(
         report = data.find(_person(context, recipient, channel))
         if reveal:
             context.stores.dead_letters.note_reveal(
-                context.by, "privacy show", report.facts["letters"]
+                context.by, "privacy show", report.json_report["letters"]
             )
             print_json(data.export(report))
             return
-    show(report.facts, "\n".join(_report_lines(report)), as_json=as_json)
+    show(report.json_report, "\n".join(_report_lines(report)), as_json=as_json)
 
 
 @privacy.command()
@@ -136,8 +136,8 @@ def erase(
         report = data.find(_person(context, recipient, channel))
         result = data.erase(report, actor=context.by, mentions=mentions) if yes else None
     counts = result and {**result.counts, "left": result.left}
-    facts = {"done": yes, "found": report.facts, "erased": counts}
-    facts["redis_file_problem"] = result and result.redis_file
+    json_report = {"done": yes, "found": report.json_report, "erased": counts}
+    json_report["redis_file_problem"] = result and result.redis_file
     lines = [*_report_lines(report), ""]
     if result is None:
         lines.append("nothing was erased; repeat with --yes")
@@ -151,19 +151,19 @@ def erase(
         if result.redis_file:
             lines.append(f"Redis's append-only file still holds the data: {result.redis_file}")
         lines += [f"left to do: {each}" for each in result.left]
-    show(facts, "\n".join(lines), as_json=as_json)
+    show(json_report, "\n".join(lines), as_json=as_json)
     command.exit(PARTLY if result and result.left else 0)
 
 
 def _report_lines(report: PersonReport) -> Iterator[str]:
-    facts = report.facts
+    json_report = report.json_report
     yield f"{report.person.channel} {mask(report.person.recipient)}"
     for name, label in _COUNT_LABELS.items():
-        number = facts[name]
+        number = json_report[name]
         yield f"  {number if isinstance(number, int) else len(number):>7}  {label}"
     for name, label in _PEOPLE_LABELS.items():
-        if facts[name]:
-            yield f"  {facts[name]:>7}  {label}"
+        if json_report[name]:
+            yield f"  {json_report[name]:>7}  {label}"
     for table, number in report.texts.items():
         yield f"  {number:>7}  rows of {table} that name them"
     for entry in report.schedules:

@@ -22,7 +22,7 @@ from notify.maintenance.upgrade.steps import convert_stored_data
 from notify.stores import provision
 
 _SUMMARIES: Final = {
-    RepairAction.RESTORE_FACT: "Changes to restore from the archive to Redis",
+    RepairAction.RESTORE_CHANGE: "Changes to restore from the archive to Redis",
     RepairAction.RESTORE_RESULT: "Results to restore from the archive to the ledger",
     RepairAction.RESTORE_SCHEDULE: "Schedules to restore from this host's copy",
     RepairAction.CHECK_COPY: "Problems with this host's copy of the schedules",

@@ -187,7 +187,7 @@ def plan_or_run(replays: Replays, request: ReplayRequest, *, yes: bool, as_json:
     """Prints the plan or, with ``yes``, runs the replay; returns the exit code."""
     if not yes:
         plan = replays.plan(request)
-        show(_plan_facts(plan, request), "\n".join(_plan_lines(plan, request)), as_json=as_json)
+        show(_plan_report(plan, request), "\n".join(_plan_lines(plan, request)), as_json=as_json)
         return PARTLY if plan.left_out else 0
     name = replays.interrupted(request)
     if name:
@@ -196,7 +196,7 @@ def plan_or_run(replays: Replays, request: ReplayRequest, *, yes: bool, as_json:
     return resume_replay(replays, name or replays.begin(request), len(named), as_json=as_json)
 
 
-def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
+def _plan_report(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
     results = [
         {
             "seq": seq,
@@ -277,10 +277,10 @@ def resume_replay(replays: Replays, name: str, named: int = 0, *, as_json: bool)
     """
     done = run_watched(replays.batches.get(name), partial(replays.resume, name))
     letters = replays.batches.letters(name, limit=named) if named else []
-    facts, code = _replay_facts(done), 0 if set(done.results) <= {SENT} else PARTLY
+    report, code = _replay_report(done), 0 if set(done.results) <= {SENT} else PARTLY
     if as_json:
-        results = {"results": [_letter_facts(each) for each in letters]} if named else {}
-        print_json({"done": True, **facts, **results})
+        results = {"results": [_letter_report(each) for each in letters]} if named else {}
+        print_json({"done": True, **report, **results})
         return code
     for each in letters[:_MAX_LINES]:
         outcome = "replayed" if each.result == SENT else each.note or "not replayed yet"
@@ -290,16 +290,16 @@ def resume_replay(replays: Replays, name: str, named: int = 0, *, as_json: bool)
         echo(line)
     for other, number in done.others.items():
         echo(f"  {number} were taken by {other}")
-    if facts["failed"]:
-        echo(f"  {facts['failed']} could not be published: notify batch show {name}")
-    if facts["state"] == CANCELLED:
+    if report["failed"]:
+        echo(f"  {report['failed']} could not be published: notify batch show {name}")
+    if report["state"] == CANCELLED:
         echo(f"  {name} was cancelled")
-    elif facts["waiting"]:
-        echo(f"  {facts['waiting']} wait; {name} is {facts['state']}: notify batch resume {name}")
+    elif report["waiting"]:
+        echo(f"  {report['waiting']} wait; {name} is {report['state']}: notify batch resume {name}")
     return code
 
 
-def _replay_facts(done: ReplayProgress) -> dict[str, Any]:
+def _replay_report(done: ReplayProgress) -> dict[str, Any]:
     batch = done.batch
     replay = batch.source["replay"]
     return {
@@ -321,10 +321,10 @@ def _replay_facts(done: ReplayProgress) -> dict[str, Any]:
     }
 
 
-def _letter_facts(letter: ReplayLetter) -> dict[str, Any]:
+def _letter_report(letter: ReplayLetter) -> dict[str, Any]:
     names = ("number", "id", "generation", "result", "note", "other", "at")
-    facts = {name: getattr(letter, name) for name in names}
-    return facts | {"seq": letter.dead_seq, "ok": letter.result == SENT}
+    report = {name: getattr(letter, name) for name in names}
+    return report | {"seq": letter.dead_seq, "ok": letter.result == SENT}
 
 
 @click.group(invoke_without_command=True)
@@ -338,7 +338,7 @@ def replays(command: click.Context, context: Context, limit: int, as_json: bool)
         return
     replays = replays_on(context.stores)
     found = replays.batches.latest(limit, replays=True)
-    rows = [_replay_facts(replays.result(each.name)) for each in found]
+    rows = [_replay_report(replays.result(each.name)) for each in found]
     columns = ("name", "at", "actor", "state", "letters", "sent", "left_out", "failed", "filter")
     show_rows(rows, columns, as_json=as_json)
 
@@ -361,14 +361,14 @@ def show_replay(
     found = replays.batches.find(name)
     if found is None or not found.is_replay:
         raise NotFound(f"there is no replay {name}")
-    facts = _replay_facts(replays.result(name))
+    report = _replay_report(replays.result(name))
     most = limit if limit is not None or as_json else _MAX_LINES
     letters = [
-        _letter_facts(each) for each in replays.batches.letters(name, result=result, limit=most)
+        _letter_report(each) for each in replays.batches.letters(name, result=result, limit=most)
     ]
     if as_json:
-        print_json(facts | {"results": letters})
+        print_json(report | {"results": letters})
         return
-    show_fields(facts, as_json=False)
+    show_fields(report, as_json=False)
     columns = ("number", "seq", "id", "generation", "result", "note")
     show_rows(letters, columns, as_json=False)

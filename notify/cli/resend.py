@@ -51,5 +51,5 @@ def resend(
     else:
         text = f"Would send {what}. This was a dry run; --yes does it."
     text += "".join(f"\nWarning: {each}." for each in plan.warnings)
-    facts = {"done": yes, "id": new.id, "resend_of": story.id, "earlier": plan.earlier}
-    show(facts | {"warnings": plan.warnings}, text, as_json=as_json)
+    report = {"done": yes, "id": new.id, "resend_of": story.id, "earlier": plan.earlier}
+    show(report | {"warnings": plan.warnings}, text, as_json=as_json)

@@ -44,5 +44,5 @@ def retry(context: Context, names: tuple[str, ...], yes: bool, as_json: bool) ->
             raise
         summary = f"Moved {moved.total()} to the work queues."
     lines = [f"{count:>8}  {name}" for name, count in (moved if yes else waiting).items()]
-    facts = {"done": yes, "waiting": waiting, "moved": moved}
-    show(facts, "\n".join([*lines, summary]), as_json=as_json)
+    report = {"done": yes, "waiting": waiting, "moved": moved}
+    show(report, "\n".join([*lines, summary]), as_json=as_json)

@@ -211,14 +211,14 @@ def list_(
     with Schedules(context.settings) as schedules:
         wanted = entries_in_order(schedules, prefix=prefix, state=state, origin=origin)
         shown = with_suppressions(schedules, context.stores.suppressions, [*islice(wanted, limit)])
-        found, counts = [*map(_facts, shown)], schedules.counts()
+        found, counts = [*map(_json_report, shown)], schedules.counts()
     show_rows(found, ["name", "state", "when", "next", "channel", "to", "error"], as_json=as_json)
     if not as_json:
         summary = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
         echo(f"{len(found)} of {summary or 'none'}")
 
 
-def _facts(entry: Entry) -> dict[str, Any]:
+def _json_report(entry: Entry) -> dict[str, Any]:
     """A summary of an entry; ``next`` is in the schedule's time zone."""
     schedule, following = entry.schedule, entry.next_at
     return {
@@ -250,7 +250,7 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
         begun = _begun(schedules, name)
     if reveal:
         context.stores.dead_letters.note_reveal(context.by, f"schedule show {name}", 1)
-    facts, schedule = _facts(entry), entry.schedule
+    report, schedule = _json_report(entry), entry.schedule
     following = (
         []
         if schedule is None
@@ -267,17 +267,17 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
         for firing in entry.position.history
     ]
     if schedule is not None:
-        del facts["next"], facts["to"]
-        facts |= {"remarks": "; ".join(schedule.remarks()), "fired": entry.position.runs}
-        facts |= schedule.to_dict(reveal=reveal)
+        del report["next"], report["to"]
+        report |= {"remarks": "; ".join(schedule.remarks()), "fired": entry.position.runs}
+        report |= schedule.to_dict(reveal=reveal)
     if as_json:
         early = [
             {"id": e.id, "local_time": e.local_time.isoformat(), "cancelled": e.is_cancelled}
             for e in begun
         ]
-        print_json({**facts, "next": following, "begun": early, "history": history})
+        print_json({**report, "next": following, "begun": early, "history": history})
         return
-    show_fields(facts, as_json=False)
+    show_fields(report, as_json=False)
     if begun:
         echo("\n".join(["", *(each.for_operators for each in begun)]))
     if entry.state == "active":
@@ -401,8 +401,8 @@ def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
     """
     with Schedules(context.settings) as schedules:
         schedule = schedules.add(name, _schedule_values(context.caller, given))
-        facts = _facts(schedules.read([name])[0])
-    show_fields(facts | {"remarks": "; ".join(schedule.remarks())}, as_json=as_json)
+        report = _json_report(schedules.read([name])[0])
+    show_fields(report | {"remarks": "; ".join(schedule.remarks())}, as_json=as_json)
 
 
 @schedule.command()
@@ -722,8 +722,8 @@ def fire(
         )
         if schedule.for_many:
             command.exit(_run_batch(context, schedules, schedule, firing.planned, as_json=as_json))
-    facts = {"id": firing.id, "planned": firing.planned, "at": firing.at, "before": before}
-    show_fields(facts, as_json=as_json)
+    report = {"id": firing.id, "planned": firing.planned, "at": firing.at, "before": before}
+    show_fields(report, as_json=as_json)
 
 
 def _run_batch(

@@ -19,7 +19,7 @@ from notify.batches.store import BatchStore
 from notify.cli.batch import open_named, publish_and_report
 from notify.cli.caller import Caller
 from notify.cli.context import FAILED, PARTLY, Context, echo, show, warn
-from notify.cli.file_preview import preview_facts, preview_text
+from notify.cli.file_preview import preview_report, preview_text
 from notify.cli.progress import progress
 from notify.cli.send_options import FileOptions
 from notify.cli.table_layout import row_warnings
@@ -113,8 +113,8 @@ def preview_file(
     """Shows what would be sent, and needs no server. Invalid rows give the exit code of sending."""
     with _open(context, file_format, given) as file:
         summary = _check_rows(context, file, file.rows(_names(file, given)[0]), given)
-    facts = preview_facts(summary, file.layout, context.settings, given.rate)
-    show(facts, f"{preview_text(facts)}\nnothing was published", as_json=as_json)
+    report = preview_report(summary, file.layout, context.settings, given.rate)
+    show(report, f"{preview_text(report)}\nnothing was published", as_json=as_json)
     _report_invalid(summary, file, given)
     _report_unsendable(summary, file)
     return PARTLY if summary.rejected else 0
@@ -218,7 +218,7 @@ def _confirm(
     if not sys.stdout.isatty():
         return True
     if not as_json:
-        echo(preview_text(preview_facts(summary, file.layout, context.settings, given.rate)))
+        echo(preview_text(preview_report(summary, file.layout, context.settings, given.rate)))
         if file.left_out.rows:
             echo(str(file.left_out))
     return given.yes or not sys.stdin.isatty() or click.confirm("Publish?", default=False)

@@ -97,15 +97,15 @@ def start(context: Context, /, preview: bool, as_json: bool, **given: Any) -> No
             raise
         plan, is_duplicate, warnings = started
         status = sequence_status(plan, stores, schedules) if is_duplicate else status_at_start(plan)
-    facts = status.to_dict() | {"duplicate": is_duplicate, "warnings": [*warnings]}
+    report = status.to_dict() | {"duplicate": is_duplicate, "warnings": [*warnings]}
     for each in () if as_json else warnings:
         echo(f"notify: warning: {each}", err=True)
     if preview and not as_json:
-        rows = [each | _local_times(each["at"], each["expires_at"]) for each in facts["steps"]]
+        rows = [each | _local_times(each["at"], each["expires_at"]) for each in report["steps"]]
         show_rows(rows, ("name", "workflow", "at", "expires_at", "state", "reason"), as_json=False)
         echo("This id was started before." if is_duplicate else "Nothing was stored.")
         return
-    show(facts, plan.id, as_json=as_json)
+    show(report, plan.id, as_json=as_json)
     if skipped := [each.name for each in plan.steps if each.overdue and not as_json]:
         echo(f"skipped, because their time has passed: {', '.join(skipped)}", err=True)
 

@@ -22,7 +22,7 @@ from notify.lookup.status_report import (
     format_status,
     possible_queues,
     remark_on_restore,
-    status_facts,
+    status_report,
 )
 from notify.lookup.story import Story
 from notify.schedules.store import Schedules
@@ -66,11 +66,11 @@ def status(command: click.Context, context: Context, id: str, reveal: bool, as_j
     if own := InternalLabels(story.details.labels).sequence:
         text += f"\nIt is part of a sequence: notify status {own}"
     text += "".join(f"\nA sequence has this id: notify sequence show {each.id}" for each in plans)
-    facts = status_facts(story, queues, others, replies)
+    report = status_report(story, queues, others, replies)
     if reveal and story.state:
-        facts["content"], lines = _revealed(story, context)
+        report["content"], lines = _revealed(story, context)
         text = "\n".join([text, *lines])
-    show(facts, text, as_json=as_json)
+    show(report, text, as_json=as_json)
     command.exit(0 if story.state else FAILED)
 
 

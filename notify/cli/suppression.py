@@ -18,7 +18,7 @@ from notify.core.directory.suppression_causes import (
 )
 from notify.core.time.times import utc
 from notify.formats.recipients import canonical, hash_recipient, mask, read_recipient
-from notify.lookup.directory_matches import cause_facts
+from notify.lookup.directory_matches import cause_report
 from notify.lookup.naming import masked_in_prose
 from notify.operations import change_log
 from notify.operations.change_log import listed_recipient
@@ -68,7 +68,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
             "by": each.by,
             **({"tenant": each.causes[0].tenant} if each.causes[0].tenant else {}),
             "since": utc(each.since),
-            "other_causes": [cause_facts(cause) for cause in each.causes[1:]]
+            "other_causes": [cause_report(cause) for cause in each.causes[1:]]
             if as_json
             else ", ".join(map(str, each.causes[1:])),
         }
@@ -159,9 +159,9 @@ def _causes_in(channel: str, change: Change) -> list[dict[str, Any]]:
     """Returns what a change says about each cause that it adds or lifts, and at least one row."""
     empty: dict[str, Any] = dict.fromkeys(("reason", "scope", "source", "since"))
     if names := [each for each in change.unset if each.startswith(CAUSE_PREFIX)]:
-        lifted = (cause_facts(cause_named(each, change.at)) for each in names)
+        lifted = (cause_report(cause_named(each, change.at)) for each in names)
         return [each | {"since": None} for each in lifted]
-    return [*map(cause_facts, read_causes(channel, change.set))] or [empty]
+    return [*map(cause_report, read_causes(channel, change.set))] or [empty]
 
 
 def _tenant_column(rows: list[dict[str, Any]], as_json: bool) -> tuple[str, ...]:

@@ -110,8 +110,8 @@ def import_(
         channels[kind.split()[0]] += count
         scopes[kind.split()[1]] += count
     valid, added = kinds.total(), totals[ImportEffect.ADDED]
-    facts: dict[str, Any] = {str(each): count for each, count in totals.items()}
-    facts |= {"done": yes, "valid": valid, "rejected": invalid, "added": added if yes else None}
+    report: dict[str, Any] = {str(each): count for each, count in totals.items()}
+    report |= {"done": yes, "valid": valid, "rejected": invalid, "added": added if yes else None}
     lines = [f"{each}: {count} in the file" for each, count in sorted(channels.items())]
     lines += [f"{invalid} rejected"] if invalid else []
     lines += [f"scope {each}: {count}" for each, count in sorted(scopes.items())]
@@ -130,8 +130,8 @@ def import_(
         lines.append(f"{added} suppressed, {valid - added} suppressed before")
     else:
         lines.append("nothing was imported; repeat with --yes")
-    facts |= {"channels": dict(channels), "scopes": dict(scopes)}
-    show_import(table, facts, lines, as_json=as_json)
+    report |= {"channels": dict(channels), "scopes": dict(scopes)}
+    show_import(table, report, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
 
 

@@ -16,7 +16,7 @@ from notify.core.directory.tenant import read_tenant_id
 from notify.core.fields.recipient_syntax import address_problem
 from notify.errors import NotFound, UsageError
 from notify.formats.recipients import all_forms
-from notify.lookup.directory_matches import cause_facts
+from notify.lookup.directory_matches import cause_report
 from notify.lookup.naming import masked_in_prose
 from notify.operations.change_log import listed_recipient
 from notify.operations.suppressions.removal import (
@@ -97,8 +97,8 @@ def remove(
         wanted = _read_filter(channel, filters)
         found = _suppressions(context, "email" if wanted.domain else channel, recipient)
         counts = remove_matching(context.stores, found, wanted, by=context.by, dry_run=not yes)
-        facts = asdict(counts) | {"done": yes, "spared": dict(counts.spared)}
-        show(facts, "\n".join(_lines(counts, done=yes)), as_json=as_json)
+        report = asdict(counts) | {"done": yes, "spared": dict(counts.spared)}
+        show(report, "\n".join(_lines(counts, done=yes)), as_json=as_json)
     elif channel and recipient is not None:
         tenant = None if tenant is None else read_tenant_id(tenant)
         _remove_one(context, channel, recipient, opt_outs, tenant, as_json=as_json)
@@ -134,8 +134,8 @@ def _remove_one(
         lines.append(f"that has ended the recipient's own opt-out: {', '.join(ended)}")
     if options:
         lines.append(f"an opt-out stays; {remedy}")
-    facts = {"done": True, "lifted": 1, "causes": [*map(cause_facts, causes)]}
-    show(facts | {"remaining": [*map(cause_facts, rest)]}, "\n".join(lines), as_json=as_json)
+    report = {"done": True, "lifted": 1, "causes": [*map(cause_report, causes)]}
+    show(report | {"remaining": [*map(cause_report, rest)]}, "\n".join(lines), as_json=as_json)
 
 
 def _naming(cause: SuppressionCause) -> str:

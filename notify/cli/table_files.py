@@ -79,11 +79,11 @@ def check_rows(
 
 
 def show_import(
-    table: Table, facts: Mapping[str, Any], lines: Iterable[str], *, as_json: bool
+    table: Table, report: Mapping[str, Any], lines: Iterable[str], *, as_json: bool
 ) -> None:
     """Prints how the table was read, and then the result of its import or dry run."""
     layout = asdict(table.layout)
-    show({**facts, "layout": layout}, "\n".join((*layout_lines(layout), *lines)), as_json=as_json)
+    show({**report, "layout": layout}, "\n".join((*layout_lines(layout), *lines)), as_json=as_json)
 
 
 def export_table(context: Context, path: str, what: str, write: Callable[[TextIO], int]) -> None:

@@ -29,7 +29,7 @@ def list_(context: Context, as_json: bool) -> None:
     """List the templates with their channels and versions."""
     templates = [context.templates.get(name) for name in context.templates.names()]
     if as_json:
-        print_json([_facts(each) for each in templates])
+        print_json([_json_report(each) for each in templates])
         return
     rows = [(t.name, t.channels, t.version, list(t.variables), t.description) for t in templates]
     print_table(["name", "channels", "version", "variables", "description"], rows)
@@ -43,7 +43,7 @@ def show_template(context: Context, name: str, as_json: bool) -> None:
     """Show a template's purpose and variables."""
     template = context.templates.get(name)
     if as_json:
-        print_json(_facts(template))
+        print_json(_json_report(template))
         return
     echo(f"{template.name}: {template.description}")
     echo(f"version {template.version}; channels: {', '.join(template.channels)}")
@@ -147,7 +147,7 @@ def _object(text: str, option: str) -> dict[str, Any]:
     raise UsageError(f'{option}: must be a JSON object, such as {{"name": "Ada"}}')
 
 
-def _facts(template: Template) -> dict[str, Any]:
+def _json_report(template: Template) -> dict[str, Any]:
     return {
         "name": template.name,
         "description": template.description,

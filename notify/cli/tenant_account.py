@@ -126,7 +126,7 @@ def show_(context: Context, /, id: str, provider: str | None, as_json: bool) -> 
     if provider is not None:
         _show(accounts.get(id, provider), as_json=as_json)
     elif as_json:
-        print_json({"accounts": [*map(_facts, accounts.list(id))]})
+        print_json({"accounts": [*map(_json_report, accounts.list(id))]})
     else:
         found = accounts.list(id)
         for each in found:
@@ -154,15 +154,17 @@ def delete(context: Context, /, id: str, provider: str, yes: bool) -> None:
     echo(f"{name}: deleted" if yes else f"{name}: would be deleted; repeat with --yes")
 
 
-def _facts(found: Account) -> dict[str, Any]:
-    facts = asdict(found) | {"changed_at": utc(found.changed_at)}
-    del facts["has_secrets"]
-    return facts | {"secret_names": [*found.secret_names]}
+def _json_report(found: Account) -> dict[str, Any]:
+    report = asdict(found) | {"changed_at": utc(found.changed_at)}
+    del report["has_secrets"]
+    return report | {"secret_names": [*found.secret_names]}
 
 
 def _show(found: Account, *, as_json: bool) -> None:
-    facts = _facts(found)
+    report = _json_report(found)
     if not as_json:
-        facts["values"] = ", ".join(f"{name}={text}" for name, text in found.values.items()) or None
-        facts["secret_names"] = ", ".join(found.secret_names) or None
-    show_fields(facts, as_json=as_json)
+        report["values"] = (
+            ", ".join(f"{name}={text}" for name, text in found.values.items()) or None
+        )
+        report["secret_names"] = ", ".join(found.secret_names) or None
+    show_fields(report, as_json=as_json)

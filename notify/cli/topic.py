@@ -178,8 +178,8 @@ def import_(
         lines.append("nothing was imported; repeat with --yes")
     else:
         lines.append(f"{added} added, {valid - added} subscribed already")
-    facts = {"done": yes, "valid": valid, "rejected": invalid, "added": added}
-    show_import(table, facts, lines, as_json=as_json)
+    report = {"done": yes, "valid": valid, "rejected": invalid, "added": added}
+    show_import(table, report, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
 
 

@@ -15,8 +15,8 @@ from notify.lookup.usage import (
     csv_rows,
     read_month,
     usage_columns,
-    usage_facts,
     usage_notes,
+    usage_report,
     usage_rows,
 )
 
@@ -57,7 +57,7 @@ def usage(
         raise UsageError(f"--month: {error.problem}") from None
     stores = context.stores
     if as_json:
-        print_json(usage_facts(stores, month, per, now))
+        print_json(usage_report(stores, month, per, now))
         return
     notes = usage_notes(stores, month, now)
     if as_csv:

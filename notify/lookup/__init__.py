@@ -13,5 +13,5 @@
 - ``broadcasts``, ``deliveries``: the status of a broadcast, and the deliveries to an endpoint
 - ``sequence_status``, ``sequence_timeline``: the states of a sequence, and their history
 - ``queues``, ``providers``, ``usage``: how full each queue is, who fails, and what was sent
-- ``person_facts``, ``spreadsheets``: a person as JSON, and cells that are safe in a spreadsheet
+- ``person_report``, ``spreadsheets``: a person as JSON, and cells that are safe in a spreadsheet
 """

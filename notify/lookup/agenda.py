@@ -71,7 +71,7 @@ class AgendaItem:
         return recipient_key(self.schedule) if self.schedule.channel == PERSON else ""
 
     @property
-    def facts(self) -> dict[str, Any]:
+    def json_report(self) -> dict[str, Any]:
         """The item as JSON, without content and recipients."""
         return {
             "name": self.schedule.name,

@@ -82,7 +82,7 @@ def past_instant(text: str) -> datetime:
     raise ValueError("must be like 2027-03-01, 2027-03-01T09:00, or 24h for a day ago")
 
 
-def list_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
+def list_report(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
     """One row of ``dead list``."""
     letter, recipient = row.letter, row.letter.recipient or ""
     return {
@@ -105,27 +105,27 @@ def list_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
     }
 
 
-def export_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
+def export_report(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
     """One record of an export: with every attempt and, if revealed, with the content."""
     letter = row.letter
-    facts = list_facts(row, reveal) | {
+    report = list_report(row, reveal) | {
         "labels": dict(without_conditions(letter.labels)),
         "first_queued": _time(letter.first_queued),
         "archived_at": _time(row.archived_at),
         "attempts": without_quiet_waits(letter.attempts, letter.channel),
     }
-    return _printable(facts | (_content_of(row) if reveal else {}))
+    return _printable(report | (_content_of(row) if reveal else {}))
 
 
 def csv_row(row: ArchivedLetter, reveal: bool) -> list[str]:
     """One row of an export as CSV. Of the attempts it has the number and the last answer."""
-    facts = export_facts(row, reveal)
-    failed = [each for each in facts["attempts"] if each.get("outcome") != EVENT]
-    facts |= {"answer": failed[-1].get("answer") if failed else None, "attempts": len(failed)}
-    facts |= {"labels": json.dumps(facts["labels"]) if facts["labels"] else ""}
-    content = readable_content(facts.get("notification"))
-    facts |= {name: content.get(name) for name in ("subject", "body")}
-    return [csv_cell(facts[name]) for name in CSV_COLUMNS]
+    report = export_report(row, reveal)
+    failed = [each for each in report["attempts"] if each.get("outcome") != EVENT]
+    report |= {"answer": failed[-1].get("answer") if failed else None, "attempts": len(failed)}
+    report |= {"labels": json.dumps(report["labels"]) if report["labels"] else ""}
+    content = readable_content(report.get("notification"))
+    report |= {name: content.get(name) for name in ("subject", "body")}
+    return [csv_cell(report[name]) for name in CSV_COLUMNS]
 
 
 def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[str, Any]:
@@ -181,7 +181,7 @@ def examine_letter(
         repeats_steps=repeats,
         attempts=history,
     )
-    facts = list_facts(row, reveal) | {
+    report = list_report(row, reveal) | {
         "labels": dict(without_conditions(letter.labels)),
         "created_at": content.get("created_at"),
         "expires_at": content.get("expires_at"),
@@ -197,12 +197,14 @@ def examine_letter(
         "cancelled": cancelled,
         "obstacle": obstacle,
         "suppressed": letter.reason in _SUPPRESSIONS and not unsuppressed,
-        "advice": advice.facts(),
+        "advice": advice.json_report(),
         "runbook": explained.runbook,
         "trace": letter.trace,
     }
-    facts = _printable(_replay_history(row, stores) | facts | (_content_of(row) if reveal else {}))
-    return facts, replace(advice, text=facts["advice"]["text"])
+    report = _printable(
+        _replay_history(row, stores) | report | (_content_of(row) if reveal else {})
+    )
+    return report, replace(advice, text=report["advice"]["text"])
 
 
 def _evidence(row: ArchivedLetter, ledger: LedgerEntry | None, stores: Stores) -> StatusEvidence:
@@ -218,36 +220,36 @@ def _evidence(row: ArchivedLetter, ledger: LedgerEntry | None, stores: Stores) -
     )
 
 
-def format_history(facts: Mapping[str, Any]) -> str:
+def format_history(report: Mapping[str, Any]) -> str:
     """The result of ``letter_history`` as a text that can be forwarded."""
-    facts = in_prose(facts)
-    what, recipient = facts["what"] or "a message", facts["recipient"] or "nobody known"
-    generation = f", generation {facts['generation']}" if facts["generation"] > 1 else ""
+    report = in_prose(report)
+    what, recipient = report["what"] or "a message", report["recipient"] or "nobody known"
+    generation = f", generation {report['generation']}" if report["generation"] > 1 else ""
     lines = [
-        f"Dead letter {facts['seq']}, {facts['state']}: {what} to {recipient},"
-        f" id {facts['id'] or 'unknown'}{generation}"
+        f"Dead letter {report['seq']}, {report['state']}: {what} to {recipient},"
+        f" id {report['id'] or 'unknown'}{generation}"
     ]
-    if facts["priority"]:
-        lines.append(f"  priority {facts['priority']}")
-    if facts["made_by"]:
-        lines.append(f"  sent again by {facts['made_by']}")
-    lines += [f"  {key} {facts[key]}" for key in ("template", "batch", "schedule") if facts[key]]
-    if labels := ", ".join(f"{name}={value}" for name, value in facts["labels"].items()):
+    if report["priority"]:
+        lines.append(f"  priority {report['priority']}")
+    if report["made_by"]:
+        lines.append(f"  sent again by {report['made_by']}")
+    lines += [f"  {key} {report[key]}" for key in ("template", "batch", "schedule") if report[key]]
+    if labels := ", ".join(f"{name}={value}" for name, value in report["labels"].items()):
         lines.append(f"  labels {labels}")
-    content = readable_content(facts.get("notification"))
+    content = readable_content(report.get("notification"))
     names = [*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, "subject", "body", *PUSH_FIELDS, "data"]
     if "mime" in content:
         names = ["addressed_to", *names, *(() if "body" in content else ("html",)), "files"]
     for name in names:
         if content.get(name) is not None:
             lines.append(f"  {name}: {content[name]}")
-    if facts.get("raw"):
-        lines.append(f"  as it came: {facts['raw']!r}")
+    if report.get("raw"):
+        lines.append(f"  as it came: {report['raw']!r}")
 
-    lines += timeline_lines(letter_timeline(facts))
-    if facts["became"]:
-        lines.append(f"  since then: {facts['became']}")
-    return join_lines([*lines, *Advice(**facts["advice"]).lines()])
+    lines += timeline_lines(letter_timeline(report))
+    if report["became"]:
+        lines.append(f"  since then: {report['became']}")
+    return join_lines([*lines, *Advice(**report["advice"]).lines()])
 
 
 def explain_attempts(
@@ -269,23 +271,23 @@ def explain_attempt(
 ) -> dict[str, Any]:
     """An attempt with all its fields present, and with the meaning of its codes."""
     names = ("generation", "attempt", "at", "provider", "outcome", "reason", "detail", "code")
-    facts = {name: attempt.get(name, "") for name in (*names, "ms", "answer")}
+    report = {name: attempt.get(name, "") for name in (*names, "ms", "answer")}
     if is_interruption(attempt, kind):
-        facts["outcome"] = "interrupted"
-    code = str(facts["code"] or "")
-    reason = "" if facts["outcome"] == EVENT else str(facts["reason"] or "")
-    answer = f"{facts['detail']} {facts['answer']}"
+        report["outcome"] = "interrupted"
+    code = str(report["code"] or "")
+    reason = "" if report["outcome"] == EVENT else str(report["reason"] or "")
+    answer = f"{report['detail']} {report['answer']}"
     enhanced = enhanced_code(answer) if channel == "email" else ""
     cause = failure_cause(attempt)
     means = explain_for(kind, reason, cause, channel).means if reason else ""
     if means and cause == Cause.CONDITION_ERROR:  # Its detail names the condition, and no value.
-        means += f": {facts['detail']}"
-    return facts | {
+        means += f": {report['detail']}"
+    return report | {
         "enhanced": enhanced,
         "enhanced_means": enhanced_meaning(enhanced),
         "code": code,
         "code_means": meaning(
-            settings, channel, str(facts["provider"]), code, str(facts["detail"])
+            settings, channel, str(report["provider"]), code, str(report["detail"])
         ),
         "means": means,
     }
@@ -399,9 +401,9 @@ def _content_of(row: ArchivedLetter) -> dict[str, Any]:
     }
 
 
-def _printable(facts: dict[str, Any]) -> dict[str, Any]:
+def _printable(report: dict[str, Any]) -> dict[str, Any]:
     """Replaces lone surrogates, which foreign publishers may send and no terminal accepts."""
-    found: dict[str, Any] = parse_json(_replace_surrogates(readable_json(facts)))
+    found: dict[str, Any] = parse_json(_replace_surrogates(readable_json(report)))
     return found
 
 

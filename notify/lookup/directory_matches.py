@@ -50,7 +50,7 @@ def match_directory(text: str, stores: Stores) -> DirectoryMatches:
     )
 
 
-def cause_facts(cause: SuppressionCause) -> dict[str, Any]:
+def cause_report(cause: SuppressionCause) -> dict[str, Any]:
     """Returns a suppression's cause for JSON."""
     notes = {"reason": cause.reason, "scope": cause.scope, "source": cause.source}
     return notes | {"since": utc(cause.since)} | ({"tenant": cause.tenant} if cause.tenant else {})

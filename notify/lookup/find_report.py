@@ -12,14 +12,14 @@ from notify.core.lifecycle.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable
 from notify.formats.recipients import mask
 from notify.lookup.agenda import AgendaItem, WaitingRun
-from notify.lookup.directory_matches import cause_facts
+from notify.lookup.directory_matches import cause_report
 from notify.lookup.find import Found, sequences_in
-from notify.lookup.record_facts import record_facts
+from notify.lookup.record_report import record_report
 from notify.lookup.replies import RecordedReply
 from notify.lookup.sequence_timeline import SequenceTimeline
 from notify.lookup.standstills import Standstills
 from notify.lookup.status import look_up_many
-from notify.lookup.status_report import explained_facts, summary_facts
+from notify.lookup.status_report import explained_report, summary_report
 from notify.lookup.story import Story
 from notify.lookup.unclaimed import UNSEEN_TEXT
 from notify.schedules.store import Schedules
@@ -119,10 +119,10 @@ def _stories(
 def _recorded_rows(
     records: Sequence[NotificationRecord], stories: Sequence[Story], stores: Stores
 ) -> list[dict[str, Any]]:
-    explained = {each.id: explained_facts(each) for each in stories}
+    explained = {each.id: explained_report(each) for each in stories}
     receipts = stores.records.receipts([each.id for each in records])
     return [
-        record_facts(each)
+        record_report(each)
         | explained.get(each.id, {})
         | _deciding_receipt(each, receipts.get(each.id, ()))
         for each in records
@@ -143,15 +143,15 @@ def _deciding_receipt(
 def _unrecorded_rows(found: Found) -> list[dict[str, Any]]:
     scheduled = found.scheduled
     return [
-        summary_facts(each)
-        | explained_facts(each)
+        summary_report(each)
+        | explained_report(each)
         | {"send_at": each.scheduled and each.scheduled["at"]}
         | ({"send_at": scheduled[each.id].due_at} if each.id in scheduled else {})
         for each in found.unrecorded
     ]
 
 
-def report_facts(report: FindReport, settings: Settings) -> dict[str, Any]:
+def find_report(report: FindReport, settings: Settings) -> dict[str, Any]:
     """The report as ``notify find --json`` prints it."""
     found, named = report.found, report.found.directory
     return {
@@ -164,18 +164,18 @@ def report_facts(report: FindReport, settings: Settings) -> dict[str, Any]:
         ],
         "has_unseen": found.has_unseen,
         "subscribers": named.topic_size,
-        "schedules": [each.facts for each in report.recurring],
+        "schedules": [each.json_report for each in report.recurring],
         "sequences": [each.status.to_dict() for each in report.sequences],
-        "other_messages": [*map(record_facts, found.others.records)],
+        "other_messages": [*map(record_report, found.others.records)],
         "waiting": [*map(asdict, report.waiting)],
         "replies": [*map(asdict, report.replies)],
-        "suppressions": [*map(_suppression_facts, found.suppressions)],
+        "suppressions": [*map(_suppression_report, found.suppressions)],
         "unrecorded": report.unrecorded,
         "people": [{"id": each.id, "key": each.key} for each in found.people],
         "gaps": [*report.gaps()],
     }
 
 
-def _suppression_facts(entry: Suppression) -> dict[str, Any]:
-    facts = {"channel": entry.channel, "recipient": mask(entry.recipient), "scope": entry.scope}
-    return facts | {"causes": [*map(cause_facts, entry.causes)]}
+def _suppression_report(entry: Suppression) -> dict[str, Any]:
+    report = {"channel": entry.channel, "recipient": mask(entry.recipient), "scope": entry.scope}
+    return report | {"causes": [*map(cause_report, entry.causes)]}

@@ -59,8 +59,8 @@ def shown_labels(kind: Kind, labels: Mapping[str, str] | None) -> dict[str, str]
     return without_labels(labels or {}, *borrowed)
 
 
-def in_prose(facts: Mapping[str, Any]) -> dict[str, Any]:
+def in_prose(report: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the JSON of a record or a letter with its ``addressee``, and with ``what`` it is."""
-    kind = kind_from_labels(facts["id"] or "", facts["channel"], facts["labels"] or {})
-    recipient = addressee(kind, facts["recipient"], facts["labels"])
-    return {**facts, "recipient": recipient, "what": kind_or_channel(kind, facts["channel"])}
+    kind = kind_from_labels(report["id"] or "", report["channel"], report["labels"] or {})
+    recipient = addressee(kind, report["recipient"], report["labels"])
+    return {**report, "recipient": recipient, "what": kind_or_channel(kind, report["channel"])}

@@ -12,7 +12,7 @@ from notify.lookup.advice import advise, needs_attention
 from notify.lookup.causes import cause_text
 from notify.lookup.naming import addressee, kind_or_channel, shown_labels
 from notify.lookup.queues import delay_queues, read_queues
-from notify.lookup.record_facts import record_facts
+from notify.lookup.record_report import record_report
 from notify.lookup.replies import ReplyList
 from notify.lookup.run_outcome import failures
 from notify.lookup.story import CopyStatus, Descendant, Story
@@ -20,13 +20,13 @@ from notify.lookup.timeline import join_lines, timeline, timeline_lines
 from notify.stores import Stores
 from notify.stores.broker.topology import ARCHIVER_QUEUES
 
-QueueFacts = Sequence[Mapping[str, Any]] | None
+QueueReports = Sequence[Mapping[str, Any]] | None
 
 _INTERNAL: Final = ("content_hash", "tags", "details", "is_second_try")
 _SHOWN_ELSEWHERE: Final = (RUN_LABEL, PERSON_LABEL, UNTIL_LABEL)
 
 
-def possible_queues(story: Story, stores: Stores) -> QueueFacts:
+def possible_queues(story: Story, stores: Stores) -> QueueReports:
     """Lists the queues in which an unknown notification may wait; None if RabbitMQ is down."""
     if story.state is not None:
         return []
@@ -53,14 +53,14 @@ def remark_on_restore(stores: Stores) -> str:
     )
 
 
-def summary_facts(story: Story) -> dict[str, Any]:
+def summary_report(story: Story) -> dict[str, Any]:
     """The id, the state and the details of a notification, for a row of a list."""
-    facts = {"id": story.id, "state": story.state or "not found", **asdict(story.details)}
+    report = {"id": story.id, "state": story.state or "not found", **asdict(story.details)}
     until = story.throttled_until(datetime.now(UTC))
-    return facts | {"held_until": until} if until else facts
+    return report | {"held_until": until} if until else report
 
 
-def family_facts(story: Story) -> dict[str, Any]:
+def family_report(story: Story) -> dict[str, Any]:
     """What it is, and how its family stands. The kind is None if no store can tell it."""
     return {
         "kind": story.kind if story.implied_kind or story.details.channel else None,
@@ -71,9 +71,9 @@ def family_facts(story: Story) -> dict[str, Any]:
     }
 
 
-def outcome_facts(story: Story) -> dict[str, Any]:
+def outcome_report(story: Story) -> dict[str, Any]:
     """What the state alone does not say: a wait, and what became of its family."""
-    return family_facts(story) | {
+    return family_report(story) | {
         "result": story.result,
         "result_cause": story.result_cause,
         "results": story.descendants.results,
@@ -83,17 +83,17 @@ def outcome_facts(story: Story) -> dict[str, Any]:
     }
 
 
-def explained_facts(story: Story) -> dict[str, Any]:
-    """Like ``outcome_facts``, with the texts that ``notify status`` prints."""
-    return outcome_facts(story) | {
+def explained_report(story: Story) -> dict[str, Any]:
+    """Like ``outcome_report``, with the texts that ``notify status`` prints."""
+    return outcome_report(story) | {
         "headline": story.headline,
-        "run_timeline": [each.facts() for each in story.run],
-        "advice": advise(story, datetime.now(UTC)).facts() if story.state else None,
+        "run_timeline": [each.json_report() for each in story.run],
+        "advice": advise(story, datetime.now(UTC)).json_report() if story.state else None,
     }
 
 
-def status_facts(
-    story: Story, queues: QueueFacts, others: Sequence[Story], replies: ReplyList | None = None
+def status_report(
+    story: Story, queues: QueueReports, others: Sequence[Story], replies: ReplyList | None = None
 ) -> dict[str, Any]:
     """The story as ``notify status --json`` prints it.
 
@@ -101,16 +101,16 @@ def status_facts(
     """
     ledger, cancellation = story.ledger, story.cancellation
     attempts = [*story.attempts]
-    status = summary_facts(story) | {
-        **explained_facts(story),
+    status = summary_report(story) | {
+        **explained_report(story),
         "may_have_arrived": story.may_have_arrived,
         "second_try": story.awaits_second_try,
         "clicked_at": story.record and story.record.clicked_at,
         "timeline": [asdict(each) for each in timeline(story, replies)],
         "run": story.run_id,
-        "records": [record_facts(record) for record in story.records],
+        "records": [record_report(record) for record in story.records],
         "attempts": attempts,
-        "receipts": [*map(_receipt_facts, story.receipts)],
+        "receipts": [*map(_receipt_report, story.receipts)],
         "copies": [*map(asdict, story.copies)],
         "callbacks": [asdict(each) for each in story.callbacks],
         "ledger": None,
@@ -119,7 +119,7 @@ def status_facts(
         "cancellation": None,
         "accepted_at": story.admission and story.admission.at,
         "queues": queues,
-        "same_id": [*map(summary_facts, others)],
+        "same_id": [*map(summary_report, others)],
     }
     if ledger:
         status["ledger"] = {k: v for k, v in asdict(ledger).items() if k not in _INTERNAL}
@@ -129,18 +129,18 @@ def status_facts(
     return status
 
 
-def _receipt_facts(applied: AppliedReceipt) -> dict[str, Any]:
+def _receipt_report(applied: AppliedReceipt) -> dict[str, Any]:
     """Shows the masked copy that a receipt names, and not the hash of an address."""
-    facts = asdict(applied.receipt) | {"conflict": applied.conflict}
-    del facts["recipient_key"], facts["unwanted"]
+    report = asdict(applied.receipt) | {"conflict": applied.conflict}
+    del report["recipient_key"], report["unwanted"]
     if applied.receipt.is_click:
-        facts |= {"state": applied.receipt.event, "code": ""}
-    return facts | {"copy": applied.copy and applied.copy.recipient}
+        report |= {"state": applied.receipt.event, "code": ""}
+    return report | {"copy": applied.copy and applied.copy.recipient}
 
 
 def format_status(
     story: Story,
-    queues: QueueFacts,
+    queues: QueueReports,
     others: Sequence[Story],
     obstacles: Iterable[str] = (),
     replies: ReplyList | None = None,
@@ -200,7 +200,7 @@ def _describe_copy(copy: CopyStatus) -> str:
     return f"  {copy.kind} {copy.recipient}: {state}{f' ({cause})' if cause else ''}"
 
 
-def _queue_lines(queues: QueueFacts) -> Iterator[str]:
+def _queue_lines(queues: QueueReports) -> Iterator[str]:
     """Says where a notification can be that no worker has recorded."""
     unknown = "  it was not published, is forgotten after its retention, or"
     if queues is None:

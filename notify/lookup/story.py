@@ -84,7 +84,7 @@ class Advice:
     because: str = ""
     """Why nothing needs doing, without the opening words of ``text``."""
 
-    def facts(self) -> dict[str, Any]:
+    def json_report(self) -> dict[str, Any]:
         """The form that ``--json`` and the API have."""
         names = "text", "command", "runbook", "calls_for_action"
         return {name: getattr(self, name) for name in names}
@@ -125,7 +125,7 @@ class RunEvent:
     remark: str = ""
     """What ``text`` says besides a message's state, for a page that shows the state as a badge."""
 
-    def facts(self) -> dict[str, Any]:
+    def json_report(self) -> dict[str, Any]:
         """The form that ``--json`` and the API have."""
         return {name: value for name, value in asdict(self).items() if name != "remark"}
 

@@ -77,7 +77,7 @@ def _row(names: Sequence[str], sums: UsageSum) -> dict[str, Any]:
     return row | {"messages": sums.messages, "segments": segments}
 
 
-def usage_facts(
+def usage_report(
     stores: Stores, month: Month, per: Sequence[Dimension], now: datetime
 ) -> dict[str, Any]:
     """The JSON of the command and of the API. Raises ``StoreUnavailable``."""

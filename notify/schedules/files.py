@@ -231,7 +231,7 @@ def plan_restoration(
     for entries in _newer(schedules, rows, refuse, with_edits=with_edits):
         stops, kept = schedules.stops(entries), []
         if with_removed:
-            stops.facts.update({each.name: {} for each in entries})
+            stops.subjects.update({each.name: {} for each in entries})
         for entry, reason in (each.after(stops) for each in entries):
             if entry.score is None:
                 found.left_out[entry.name] = reason

@@ -1,4 +1,4 @@
-"""The plans of sequences in Redis, as one of the ``facts``.
+"""The plans of sequences in Redis, as one of the ``expiring_subjects``.
 
 ``sequence:HASH`` has the fields ``plan`` and ``kept_until``, and later perhaps ``acknowledged`` and
 ``cancelled``. Each is written once. HASH is the ``sequence_key`` of the id.
@@ -11,7 +11,7 @@ from notify.core.directory.changes import SEQUENCES
 from notify.core.time.clock import site_now
 from notify.core.workflows.sequences import SequenceEnding, SequencePlan, sequence_key
 from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key
-from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.directory.expiring_subjects import EXPIRING_SUBJECT_FUNCTIONS
 from notify.stores.redis.connection import Command, Replication, Script, SharedRedis
 
 EndingKind = Literal["acknowledged", "cancelled"]
@@ -20,7 +20,7 @@ _FIELDS: Final = ("kept_until", "plan", "acknowledged", "cancelled")
 # KEYS: the change log and the plan. Both scripts return the ``_FIELDS``.
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
-    + FACT_FUNCTIONS
+    + EXPIRING_SUBJECT_FUNCTIONS
     + f"""
 local log, key = KEYS[1], KEYS[2]
 local function fields() return redis.call('HMGET', key, '{"', '".join(_FIELDS)}') end

@@ -136,7 +136,7 @@ class SequenceWorld(BeatWorld):
         with closing(self.site.open_stores()) as stores:
             evidence = gather(stores, lost_before=None, redis_restored=False)
             for each in recover(evidence, apply=True, examined=lambda _: None):
-                if each.action is not RepairAction.RESTORE_FACT:
+                if each.action is not RepairAction.RESTORE_CHANGE:
                     self.note(f"{each.action} {each.subject}")
 
     def _start(self, kind, name):

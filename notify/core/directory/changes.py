@@ -31,8 +31,8 @@ ERASURE_MARKS: Final = "erasure-mark:"
 PROVIDER_MODES: Final = "provider-mode:"
 SCHEDULE_STOPS: Final = "schedule-stop:"
 SEQUENCES: Final = "sequence:"
-FACTS: Final = (CANCELLATIONS, ERASURE_MARKS, PROVIDER_MODES, SCHEDULE_STOPS, SEQUENCES)
-"""The key prefixes of the subjects that stop a send and later expire; see ``directory.facts``."""
+EXPIRING_SUBJECTS: Final = (CANCELLATIONS, ERASURE_MARKS, PROVIDER_MODES, SCHEDULE_STOPS, SEQUENCES)
+"""The key prefixes of the subjects that stop a send and later expire."""
 ERASED: Final = "erased"
 """The action of an erasure, and the recipient of a suppression that has only its hash."""
 BY_RECIPIENT: Final = "recipient ("

@@ -20,7 +20,7 @@ from notify.core.workflows.runs import HistoryKind
 
 DEFAULT_RETENTION: Final = 7 * 86400.0
 CANCELLATIONS_KEPT: Final = 30 * 86400
-FACTS_KEPT: Final = 90 * 86400
+EXPIRING_SUBJECTS_KEPT: Final = 90 * 86400
 
 
 class Guard(StrEnum):
@@ -79,7 +79,7 @@ GUARDS: Final = {
         "it is older than send.retention, so somebody could get it twice",
     ),
     Guard.ERASURE_MARKS: GuardRule(
-        lambda each: max(FACTS_KEPT, each.longest),
+        lambda each: max(EXPIRING_SUBJECTS_KEPT, each.longest),
         frozenset({Kind.PLAIN, Kind.RUN, Kind.MESSAGE, Kind.DIGEST}),
         "it has waited so long that a cancellation or an erasure would no longer be known",
     ),

@@ -16,7 +16,7 @@ OnExamined = Callable[[int], None]
 class RepairAction(StrEnum):
     """What is done about one difference between the stores."""
 
-    RESTORE_FACT = "restore_fact"
+    RESTORE_CHANGE = "restore_fact"
     """Redis gets back a person, an opt-out, a cancellation or another logged change."""
     RESTORE_SCHEDULE = "restore_schedule"
     """Redis gets back a schedule, or its later version, from this host's copy."""

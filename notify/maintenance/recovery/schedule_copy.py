@@ -15,7 +15,7 @@ from notify.operations.restore import needs_restore
 from notify.schedules import files
 from notify.schedules.ending import end_cancelled
 from notify.schedules.store import Schedules
-from notify.stores.directory.facts import KEPT_SECONDS
+from notify.stores.directory.expiring_subjects import KEPT_SECONDS
 
 
 class ScheduleCopy:

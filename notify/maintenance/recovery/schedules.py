@@ -110,7 +110,7 @@ def _carry_out(page: Sequence[ScheduleVerdict], schedules: Schedules) -> None:
         elif repair and repair.action is RepairAction.DROP_STOPPED:
             stopped.append(entry)
         elif repair:
-            if repair.action is RepairAction.RESTORE_FACT:
+            if repair.action is RepairAction.RESTORE_CHANGE:
                 schedules.ledger.reopen_unqueued(entry.name)
             others.append(entry)
     schedules.write_stopped(stopped)
@@ -159,14 +159,14 @@ def judge_entries(
 
 
 def _add_archived(stops: Stops, entries: Sequence[Entry], stores: Stores) -> None:
-    """Adds the facts that Redis will have once it is restored."""
+    """Adds the schedules' stops that Redis will have once it is restored."""
     names = {stop_subject(each.name): each.name for each in entries}
     keys = {key for each in entries if each.schedule for key in recipient_keys(each.schedule)}
     marks = {family + key: key for key in keys for family in (ERASURE_MARKS, PEOPLE)}
     with stores.database.reading() as connection:
         for each in current_states(connection, [*names, *marks]):
             if each.fields and each.subject in names:
-                stops.facts[names[each.subject]] = each.fields
+                stops.subjects[names[each.subject]] = each.fields
             elif ERASED in each.fields:
                 stops.erased[marks[each.subject]] = instant(each.fields[ERASED])
 
@@ -192,7 +192,7 @@ def _judge_send_at(
         repair = Repair(RepairAction.DROP_FINISHED, entry.name, f"it is {record.state}")
         return ScheduleVerdict(replace(entry, score=None), repair)
     if cancellation is None and entry.state == "cancelled" and entry.schedule:
-        repair = Repair(RepairAction.RESTORE_FACT, entry.name, "its cancellation was lifted")
+        repair = Repair(RepairAction.RESTORE_CHANGE, entry.name, "its cancellation was lifted")
         return ScheduleVerdict(entry.evolve(entry.schedule, entry.position), repair)
     if cancellation is None or entry.state == "cancelled":
         return ScheduleVerdict(entry)

@@ -16,7 +16,7 @@ from notify.maintenance.recovery.archive import advance_change_counter, reconcil
 from notify.maintenance.recovery.batches import incomplete_batches
 from notify.maintenance.recovery.endings import end_stranded, resend_callbacks
 from notify.maintenance.recovery.evidence import LossEvidence, gather_of_redis, keep
-from notify.maintenance.recovery.facts import restore_erasure_notes, restore_facts
+from notify.maintenance.recovery.lost_changes import restore_erasure_notes, restore_lost_changes
 from notify.maintenance.recovery.lost_send_ats import end_lost_send_ats
 from notify.maintenance.recovery.possibly_lost import PossibleLosses
 from notify.maintenance.recovery.repairs import OnExamined, Repair, RepairAction
@@ -72,7 +72,7 @@ def restore_redis(stores: Stores, examined: OnExamined) -> None:
     note_uncovered(evidence)
     evidence = keep(evidence)
     repairs = chain(
-        restore_facts(stores, apply=True, examined=examined),
+        restore_lost_changes(stores, apply=True, examined=examined),
         restore_results(evidence, apply=True, examined=examined),
         reconcile_schedules(stores, apply=True, examined=examined),
         drop_digests(evidence, apply=True, examined=examined),
@@ -106,7 +106,7 @@ def _repairs(
     yield from advance_change_counter(
         stores, apply=apply, examined=examined, restored_at=restored_at
     )
-    yield from restore_facts(stores, apply=apply, examined=examined)
+    yield from restore_lost_changes(stores, apply=apply, examined=examined)
     if apply and (evidence.queues or evidence.has_redis_lost):
         move_waiting(stores.stream, stores.database)
     yield from reconcile_archive(stores, apply=apply, examined=examined)

@@ -18,7 +18,7 @@ from notify.intake.person_changes import (
     read_own_properties,
     read_person_id,
 )
-from notify.lookup.person_facts import DEVICE_KEY_LENGTH, device_key
+from notify.lookup.person_report import DEVICE_KEY_LENGTH, device_key
 from notify.operations.editor import DirectoryEditor
 from notify.operations.people.preferences import effective_preferences
 from notify.stores.directory.people import Choices, PersonUpdate

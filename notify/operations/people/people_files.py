@@ -54,7 +54,7 @@ from notify.intake.person_changes import (
     read_own_properties,
     read_person_id,
 )
-from notify.lookup.person_facts import person_facts
+from notify.lookup.person_report import person_report
 from notify.lookup.spreadsheets import (
     id_cell,
     name_cell,
@@ -342,17 +342,17 @@ def write_people(people: Iterable[Person], file: TextIO) -> int:
     writer, count = csv.writer(file), 0
     writer.writerow(COLUMNS)
     for person in people:
-        facts = person_facts(person, reveal=True)
-        texts = (facts[name] or "" for name in REPLACED_FIELDS if name != "quiet")
+        report = person_report(person, reveal=True)
+        texts = (report[name] or "" for name in REPLACED_FIELDS if name != "quiet")
         writer.writerow(
             (
                 id_cell(person.id or ""),
                 *map(reversible_cell, (person.key, *texts, "; ".join(person.quiet))),
-                _json_cell(facts["devices"]),
-                _json_cell(facts["preferences"] + facts["tenant_preferences"]),
+                _json_cell(report["devices"]),
+                _json_cell(report["preferences"] + report["tenant_preferences"]),
                 name_cell(person.name or ""),
-                _json_cell(facts["properties"]),
-                *(reversible_cell(facts[name] or "") for name in OPT_IN_CHANNELS),
+                _json_cell(report["properties"]),
+                *(reversible_cell(report[name] or "") for name in OPT_IN_CHANNELS),
             )
         )
         count += 1

@@ -45,7 +45,7 @@ def translated(by_language: Mapping[str, str], wanted: Sequence[str]) -> str:
     return by_language[next(found, None) or next(iter(by_language))]
 
 
-def category_facts(name: str, category: Category, language: str | None) -> dict[str, Any]:
+def category_report(name: str, category: Category, language: str | None) -> dict[str, Any]:
     wanted = [language] if language else []
     return {
         "name": name,
@@ -61,7 +61,7 @@ def categories_with_defaults(
     """Each category, with whether each of its channels is on until a person chooses."""
     channels = offered_channels(settings, templates)
     return [
-        category_facts(name, category, language)
+        category_report(name, category, language)
         | {"channels": {each: category.allows(each, None) for each in channels[name]}}
         for name, category in settings.categories.items()
     ]
@@ -83,7 +83,7 @@ def effective_preferences(
         return {"enabled": choice.enabled, "source": choice.source, "reachable": reachable}
 
     return [
-        category_facts(name, category, language or person.language)
+        category_report(name, category, language or person.language)
         | {"channels": {each: on_channel(name, each) for each in channels[name]}}
         for name, category in settings.categories.items()
     ]

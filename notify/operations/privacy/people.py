@@ -11,7 +11,7 @@ from notify.core.labels import InternalLabels
 from notify.core.workflows.inbox import InboxItem
 from notify.core.workflows.runs import PERSON
 from notify.formats.recipients import hash_recipient
-from notify.lookup.person_facts import person_facts
+from notify.lookup.person_report import person_report
 from notify.operations.change_log import erase_history, history
 from notify.operations.privacy.subject import DataSubject, subject_for
 from notify.operations.restore import require_restored
@@ -44,7 +44,7 @@ class PeopleReport:
     subscriptions: Sequence[Subscription]
 
     @property
-    def facts(self) -> dict[str, int]:
+    def json_report(self) -> dict[str, int]:
         return {
             "people": sum(each.exists for each in self.people),
             "addresses": sum(len(each.addresses) for each in self.people),
@@ -164,7 +164,7 @@ class PeopleData:
             if run in report.own_runs or hash_recipient(channel, recipient) in subject.keys
         ]
         return {
-            "stored_people": [person_facts(each, reveal=True) for each in report.people],
+            "stored_people": [person_report(each, reveal=True) for each in report.people],
             "run_messages": steps,
             "digest_items": [
                 {"workflow": each.workflow, "due": each.due, "variables": variables}
@@ -194,7 +194,7 @@ class PeopleData:
         items = sum(map(stores.inbox.erase, keys))
         stores.inbox_changes.announce(keys if items else ())
         return subject, {
-            "people": report.facts["people"],
+            "people": report.json_report["people"],
             "addresses of others": len(report.sharing),
             "steps": stores.runs.erase(report.steps),
             "digests": sum(map(self._erase_digests, keys)),

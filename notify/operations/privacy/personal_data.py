@@ -28,9 +28,9 @@ from notify.core.time.times import micros
 from notify.core.workflows.runs import PERSON
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.formats.recipients import hash_recipient
-from notify.lookup.dead_letters import export_facts
-from notify.lookup.directory_matches import cause_facts
-from notify.lookup.record_facts import record_facts
+from notify.lookup.dead_letters import export_report
+from notify.lookup.directory_matches import cause_report
+from notify.lookup.record_report import record_report
 from notify.lookup.replies import replies_among
 from notify.lookup.story import copy_status
 from notify.operations.change_log import erase_history, history
@@ -119,7 +119,7 @@ class PersonReport:
         )
 
     @property
-    def facts(self) -> dict[str, Any]:
+    def json_report(self) -> dict[str, Any]:
         """The counts as JSON, without personal data."""
         suppressed = self.suppression
         return {
@@ -142,7 +142,7 @@ class PersonReport:
                 "since": suppressed.since.isoformat(),
             },
             "suppressions": len(self.suppressions),
-            **self.by_id.facts,
+            **self.by_id.json_report,
             "history": len(self.history),
             "erased_before": [each.at.isoformat() for each in self.erasures],
             "queues": self.queues,
@@ -338,14 +338,14 @@ class PersonalData:
             if (id, each.generation) in theirs and each.of_recipient
         ]
         person = report.person
-        letters = [export_facts(row, True) for row in self._letters(person)]
+        letters = [export_report(row, True) for row in self._letters(person)]
         for letter in letters:
             (letter["notification"] or {}).pop("bcc", None)
-        return report.facts | {
+        return report.json_report | {
             "recipient": report.person.recipient,
             "dead_letters": letters,
             "kept_content": export_content(report.notifications, self._stores),
-            "records": [record_facts(replace(each, copies=())) for each in report.notifications],
+            "records": [record_report(replace(each, copies=())) for each in report.notifications],
             "copy_records": self._export_copies(report),
             "receipts": receipts,
             "replies": [*map(asdict, replies_among(report.notifications))],
@@ -353,7 +353,7 @@ class PersonalData:
                 person, report.by_id.people, self._stores, self._schedules
             ),
             "ledger_records": records,
-            "suppression": report.suppression and _suppression_facts(report.suppression),
+            "suppression": report.suppression and _suppression_report(report.suppression),
             "all_suppressions": [*map(asdict, report.suppressions)],
             "changes": [*map(asdict, report.history)],
             **self._people.export(person, report.by_id),
@@ -371,9 +371,9 @@ class PersonalData:
                 for each in applied.get(record.id, ())
                 if each.generation == record.generation and each.copy == copy
             ]
-            facts = {name: getattr(record, name) for name in _OF_COPIED_RECORD}
-            facts |= asdict(copy_status(record, copy, receipts))
-            exported.append(facts | {"receipts": [*map(asdict, receipts)]})
+            json_report = {name: getattr(record, name) for name in _OF_COPIED_RECORD}
+            json_report |= asdict(copy_status(record, copy, receipts))
+            exported.append(json_report | {"receipts": [*map(asdict, receipts)]})
         return exported
 
     def erase(self, report: PersonReport, *, actor: str, mentions: bool = False) -> ErasureResult:
@@ -498,9 +498,9 @@ def _distinct(records: Iterable[NotificationRecord]) -> list[NotificationRecord]
     return [*{(each.id, each.generation): each for each in records}.values()]
 
 
-def _suppression_facts(suppression: Suppression) -> dict[str, Any]:
+def _suppression_report(suppression: Suppression) -> dict[str, Any]:
     """Returns a suppression for the export, which calls the recipient's hash ``digest``."""
-    facts = asdict(suppression)
-    facts["digest"] = facts.pop("recipient_key")
-    facts["causes"] = [*map(cause_facts, suppression.causes)]
-    return facts
+    report = asdict(suppression)
+    report["digest"] = report.pop("recipient_key")
+    report["causes"] = [*map(cause_report, suppression.causes)]
+    return report

@@ -46,7 +46,7 @@ def export_schedules(
     for item in scan_agenda(Identities(people=people, addresses=addresses), stores, schedules):
         is_theirs = recipient_key(item.schedule) in person.keys
         definition = item.schedule.evolve(bcc=()).to_dict() if is_theirs else None
-        exported.append(item.facts | {"definition": definition})
+        exported.append(item.json_report | {"definition": definition})
     return exported
 
 

@@ -50,7 +50,7 @@ def _rewind(
     stopped = [each.after(stops)[0] for each in entries]
     rewound = [_rewound(each, now) for each in stopped if each.score is not None]
     # The event "started" moves the name's earlier removal below the new watermark.
-    stops.facts.update({each.name: {} for each in entries})
+    stops.subjects.update({each.name: {} for each in entries})
     covered = revoked_names(schedules, [each for each in rewound if each.state != "paused"])
     covered |= {each.name for each in rewound if each.after(stops)[1]}
     results = {each.name: _STOPPED if each.name in covered else None for each in rewound}

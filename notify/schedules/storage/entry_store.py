@@ -396,11 +396,11 @@ class EntryStore:
             for key in keys:
                 pipe.hget(f"{site}:{person_subject(key)}", ERASED)
             replies = iter(pipe.execute())
-        facts = {each.name: next(replies) for each in entries}
+        subjects = {each.name: next(replies) for each in entries}
         erased |= {key: instant(at) for key, at in zip(keys, replies, strict=True) if at}
         ids = {each.tenant for each in found if each.tenant and each.origin != "once"}
         tenants = TenantStore(self._shared, prefix=site).get_many(ids)
-        return Stops(facts, erased, {each.id: each for each in tenants})
+        return Stops(subjects, erased, {each.id: each for each in tenants})
 
     def enforce_stops(self, entries: Sequence[Entry], *, firing: bool = False) -> list[Entry]:
         """Removes or changes the entries that ``stops`` covers, and returns the others."""

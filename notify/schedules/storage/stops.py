@@ -1,6 +1,6 @@
 """What keeps a schedule from firing after a backup has brought it back.
 
-The fact ``schedule-stop:HASH`` has the watermarks that the schedule of that name had when it was
+The subject ``schedule-stop:HASH`` has the watermarks that the schedule of that name had when it was
 ``removed`` or ``paused``, in microseconds. An entry with a later watermark was added or resumed
 since, so no clocks are compared.
 """
@@ -22,14 +22,14 @@ from notify.formats.recipients.copies import without_copies
 from notify.schedules.schedule import Schedule
 from notify.schedules.storage.recipient_index import recipient_keys
 from notify.stores.directory.changes import CHANGE_FUNCTIONS
-from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.directory.expiring_subjects import EXPIRING_SUBJECT_FUNCTIONS
 
 TENANT_DELETED: Final = "its tenant was deleted, so it is paused"
 StopEvent = Literal["removed", "paused", "started"]
 
 STOP_FUNCTIONS: Final = (
     CHANGE_FUNCTIONS
-    + FACT_FUNCTIONS
+    + EXPIRING_SUBJECT_FUNCTIONS
     + """
 local function log_stop(argument)
   local event, subject, watermark = string.match(argument, '(%S+) (%S+) (%S+)')
@@ -62,19 +62,19 @@ def stop_argument(event: StopEvent | None, name: str, watermark: datetime) -> st
 
 @dataclass(frozen=True, slots=True)
 class Stops:
-    """The ``facts`` of some schedules by name, and when their recipients were ``erased``.
+    """The ``subjects`` of some schedules by name, and when their recipients were ``erased``.
 
     ``tenants`` are those of the recurring ones, by id.
     """
 
-    facts: dict[str, Mapping[str, str]]
+    subjects: dict[str, Mapping[str, str]]
     erased: dict[str, datetime]
     tenants: dict[str, Tenant]
 
     def apply(self, schedule: Schedule, watermark: datetime) -> tuple[Schedule | None, str]:
         """Returns what remains of a schedule, and the reason if that is less than all of it."""
-        fact, reason = self.facts[schedule.name], ""
-        covers = {event for event, at in fact.items() if micros(watermark) <= int(at)}
+        fields, reason = self.subjects[schedule.name], ""
+        covers = {event for event, at in fields.items() if micros(watermark) <= int(at)}
         own = self.erased.keys() & recipient_keys(schedule) if self.erased else ()
         if keys := [key for key in own if watermark <= self.erased[key]]:
             if is_only_to(schedule, keys):

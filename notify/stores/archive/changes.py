@@ -1,6 +1,6 @@
 """The history of people, preferences and suppressions in SQL. It is never purged, only erased.
 
-The same table has the ``facts``, which are purged.
+The same table has the expiring subjects, such as cancellations, which are purged.
 
 Writers take turns: each locks a counter until it commits, and numbers its rows from that counter.
 """

@@ -1,4 +1,4 @@
-"""How cancellations are stored in Redis, as one of the ``facts``.
+"""How cancellations are stored in Redis, as one of the ``expiring_subjects``.
 
     cancelled          what claims read: the JSON of each cancellation, by its selector
     cancellation:HASH  the subject of the change log; HASH is that of the selector
@@ -19,7 +19,7 @@ from typing import Final
 from notify.core.directory.changes import CANCELLATIONS
 from notify.core.lifecycle.guard_retention import CANCELLATIONS_KEPT
 from notify.stores.directory.changes import CHANGE_FUNCTIONS
-from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.directory.expiring_subjects import EXPIRING_SUBJECT_FUNCTIONS
 from notify.stores.redis.connection import Script
 
 
@@ -91,7 +91,7 @@ end
 # KEYS: the cancellations and the change log. ARGV: ``script_arguments``, and the author
 PRELUDE: Final = (
     CHANGE_FUNCTIONS
-    + FACT_FUNCTIONS
+    + EXPIRING_SUBJECT_FUNCTIONS
     + CANCELLATION_FUNCTIONS
     + """
 local cancelled, log = KEYS[1], KEYS[2]

@@ -11,7 +11,7 @@ from datetime import timedelta
 
 from notify.core.directory.changes import ErasureNote
 from notify.core.storage.stored_values import from_known_fields
-from notify.stores.directory.facts import KEPT_SECONDS
+from notify.stores.directory.expiring_subjects import KEPT_SECONDS
 from notify.stores.redis.connection import Command, Replication, SharedRedis, translated
 
 

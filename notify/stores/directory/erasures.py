@@ -1,7 +1,7 @@
 """When each address was erased, so that what still waits for it is dropped.
 
     PREFIX:erased:HASH           the mark: the time of the latest erasure, in microseconds
-    PREFIX:erasure-mark:HASH     the same time in the field ``erased``, as one of the ``facts``
+    PREFIX:erasure-mark:HASH     the same time in the field ``erased``, as an expiring subject
     PREFIX:erasure:of:PERSON     the hashes of an erased person's addresses
     PREFIX:erasure:checked       the number of the last dead letter that the archiver has checked
 
@@ -13,10 +13,10 @@ from datetime import datetime
 from typing import Final
 
 from notify.core.directory.changes import ERASURE_MARKS
-from notify.core.lifecycle.guard_retention import FACTS_KEPT
+from notify.core.lifecycle.guard_retention import EXPIRING_SUBJECTS_KEPT
 from notify.core.time.times import instant
 from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key
-from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.directory.expiring_subjects import EXPIRING_SUBJECT_FUNCTIONS
 from notify.stores.redis.connection import Command, Replication, Script, SharedRedis
 
 MARK_FUNCTIONS: Final = (
@@ -38,13 +38,13 @@ local function adopt_mark(prefix, hash, known)
 end
 """
 )
-"""Lua functions, which need ``FACT_FUNCTIONS``. ``prefix`` ends with a colon."""
+"""Lua functions, which need ``EXPIRING_SUBJECT_FUNCTIONS``. ``prefix`` ends with a colon."""
 
 # KEYS: the change log, then a set for each person.
 # ARGV: the prefix, the seconds to keep the marks, then the addresses.
 _MARK: Final = Script(
     CHANGE_FUNCTIONS
-    + FACT_FUNCTIONS
+    + EXPIRING_SUBJECT_FUNCTIONS
     + MARK_FUNCTIONS
     + """
 local prefix, t = ARGV[1], redis.call('TIME')
@@ -84,7 +84,7 @@ class ErasedAddresses:
         *,
         prefix: str,
         replicas: int | None = None,
-        kept: float = FACTS_KEPT,
+        kept: float = EXPIRING_SUBJECTS_KEPT,
     ) -> None:
         self._kept = int(kept)
         self._redis = redis

@@ -1,4 +1,4 @@
-"""The operator's choice for a provider, such as "disabled", as one of the ``facts``.
+"""The operator's choice for a provider, such as "disabled", as one of the ``expiring_subjects``.
 
 a:CHANNEL:PROVIDER:mode         what ``limits`` reads: mode, by, and perhaps until
 provider-mode:CHANNEL:PROVIDER  the subject, which also exists for one that was enabled again
@@ -34,4 +34,4 @@ local function adopt_mode(prefix, account, known)
 end
 """
 )
-"""Lua functions, which need ``FACT_FUNCTIONS``. ``prefix`` ends with a colon."""
+"""Lua functions, which need ``EXPIRING_SUBJECT_FUNCTIONS``. ``prefix`` ends with a colon."""

@@ -1,4 +1,4 @@
-"""Facts about a queue that RabbitMQ does not report: age, causes of delay, and past backlog."""
+"""What RabbitMQ does not report about a queue: age, causes of delay, and past backlog."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta

@@ -8,7 +8,7 @@ key ``is_suppressed``, the script takes and counts nothing.
 from typing import Final
 
 from notify.stores.directory.changes import CHANGE_FUNCTIONS
-from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.directory.expiring_subjects import EXPIRING_SUBJECT_FUNCTIONS
 from notify.stores.directory.provider_modes import MODE_FUNCTIONS
 from notify.stores.limits.quota_functions import QUOTA_FUNCTIONS
 from notify.stores.limits.streak_functions import STREAK_FUNCTIONS
@@ -630,7 +630,7 @@ end
 SET_MODE: Final = Script(
     _PRELUDE
     + CHANGE_FUNCTIONS
-    + FACT_FUNCTIONS
+    + EXPIRING_SUBJECT_FUNCTIONS
     + MODE_FUNCTIONS
     + """
 local key, mode, by, lasts = KEYS[1], ARGV[2], ARGV[3], tonumber(ARGV[4])

@@ -21,7 +21,7 @@ from notify.core.directory.changes import (
     DEVICES,
     ENDPOINTS,
     ERASURE_MARKS,
-    FACTS,
+    EXPIRING_SUBJECTS,
     FOLLOWING,
     PEOPLE,
     PROVIDER_MODES,
@@ -41,7 +41,7 @@ from notify.stores.directory.cancellations import (
 )
 from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 from notify.stores.directory.erasures import MARK_FUNCTIONS
-from notify.stores.directory.facts import FACT_FUNCTIONS
+from notify.stores.directory.expiring_subjects import EXPIRING_SUBJECT_FUNCTIONS
 from notify.stores.directory.loss_watch import WATCH_FUNCTIONS
 from notify.stores.directory.provider_modes import MODE_FUNCTIONS
 from notify.stores.directory.tenant_search import TenantSearch
@@ -52,7 +52,7 @@ from notify.stores.redis.connection import Command, Script, SharedRedis, transla
 
 PAGE: Final = 1000
 """So many entries or subjects block the server for a few milliseconds."""
-INDEXED: Final = (TENANTS, FOLLOWING, *FACTS)
+INDEXED: Final = (TENANTS, FOLLOWING, *EXPIRING_SUBJECTS)
 """How the subjects begin whose lists are derived from them, and are rebuilt with them."""
 _ADOPTED: Final = {
     ERASURE_MARKS: re.compile("erased:(.+)"),
@@ -280,11 +280,11 @@ _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
     + TOPIC_INDEX_FUNCTIONS
-    + FACT_FUNCTIONS
+    + EXPIRING_SUBJECT_FUNCTIONS
     + CANCELLATION_FUNCTIONS
     + MARK_FUNCTIONS
     + MODE_FUNCTIONS
-    + f"local FOLLOWING, FACTS = '{FOLLOWING}', ' {' '.join(FACTS)}'\n"
+    + f"local FOLLOWING, FACTS = '{FOLLOWING}', ' {' '.join(EXPIRING_SUBJECTS)}'\n"
     + f"local PAGE, SUPPRESSIONS, TENANTS = {PAGE}, '{SUPPRESSIONS}', '{TENANTS}'"
     + """
 local log, state = KEYS[1], KEYS[2]

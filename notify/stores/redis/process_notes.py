@@ -1,4 +1,4 @@
-"""A fact about each running process: one hash in Redis, by the process's name."""
+"""A value about each running process: one hash in Redis, by the process's name."""
 
 from typing import Any, Final
 
@@ -11,20 +11,20 @@ _VALID_FOR: Final = 90
 class ProcessNotes:
     """A note that is not renewed expires. Every method raises ``LedgerUnavailable``.
 
-    ``name`` says which fact the hash holds. By default, that is the archive that a process uses.
+    ``name`` says which value the hash holds. By default, that is the archive that a process uses.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, name: str = "archive-uses") -> None:
         self._client: Any = redis.client
         self._key = f"{prefix}:{name}"
 
-    def note(self, process: str, fact: str) -> None:
+    def note(self, process: str, value: str) -> None:
         with translated(self._client):
             now, _, expired = self._read()
             with self._client.pipeline() as writes:
                 if expired:
                     writes.hdel(self._key, *expired)
-                writes.hset(self._key, process, f"{now} {fact}")
+                writes.hset(self._key, process, f"{now} {value}")
                 writes.expire(self._key, _VALID_FOR).execute()
 
     def forget(self, process: str) -> None:
@@ -32,7 +32,7 @@ class ProcessNotes:
             self._client.hdel(self._key, process)
 
     def read(self) -> dict[str, str]:
-        """The fact about each process."""
+        """The value about each process."""
         with translated(self._client):
             return self._read()[1]
 
@@ -40,7 +40,7 @@ class ProcessNotes:
         """The time of Redis, the valid notes, and the processes whose notes have expired."""
         now, stored, valid = self._client.time()[0], self._client.hgetall(self._key), {}
         for process, text in stored.items():
-            at, _, fact = text.partition(" ")
+            at, _, value = text.partition(" ")
             if at.isdecimal() and now - int(at) < _VALID_FOR:
-                valid[process] = fact
+                valid[process] = value
         return now, valid, [*stored.keys() - valid.keys()]

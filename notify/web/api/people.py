@@ -9,7 +9,7 @@ from notify.core.directory.person import Person
 from notify.core.time.clock import site_now
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
-from notify.lookup.person_facts import person_facts
+from notify.lookup.person_report import person_report
 from notify.operations.people.late_changes import is_changed_since, would_undo_newer
 from notify.operations.people.people import People
 from notify.web.api.access import BODY_PROBLEMS, PeopleKey, require_scope
@@ -39,7 +39,7 @@ def people_of(key: ApiKey, services: Services) -> People:
 
 def _shown(person: Person, *, reveal: bool = False) -> StoredPerson:
     return StoredPerson(
-        **person_facts(person, reveal=reveal), whatsapp_removed=person.whatsapp_removed
+        **person_report(person, reveal=reveal), whatsapp_removed=person.whatsapp_removed
     )
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from notify.core.lifecycle.record import State
 from notify.core.lifecycle.second_tries import SECOND
-from notify.lookup.status_report import outcome_facts
+from notify.lookup.status_report import outcome_report
 from notify.lookup.story import Story
 from notify.providers.explanations import explain
 from notify.web.api.models import NotificationStatus
@@ -13,29 +13,29 @@ from notify.web.api.models import NotificationStatus
 
 def status_of(story: Story) -> NotificationStatus:
     """Returns the status of a notification that is known."""
-    facts = _stored_facts(story)
+    report = _stored_report(story)
     if story.scheduled and not story.ledger:  # a time in the person's zone is not in the note
-        facts["send_at"] = story.scheduled["at"]
+        report["send_at"] = story.scheduled["at"]
     if story.state is State.WAITING and story.wait:  # The record has only the first wait.
-        facts["code"] = (story.retried_attempt or {}).get("code") or None
-    facts |= asdict(story.details) | outcome_facts(story)
-    facts |= {
+        report["code"] = (story.retried_attempt or {}).get("code") or None
+    report |= asdict(story.details) | outcome_report(story)
+    report |= {
         "id": story.id,
         "state": story.state,
         "generation": story.generation,
         "reason": story.status_reason,
         "explanation": _explanation(story),
-        "attempts": _attempts(story, facts),
+        "attempts": _attempts(story, report),
         "run": story.run_id,
         "second_try": story.awaits_second_try,
-        "timeline": [each.facts() for each in story.run],
+        "timeline": [each.json_report() for each in story.run],
         "copies": [*map(asdict, story.copies)],
         "receipt": _receipt(story),
     }
-    return NotificationStatus(**facts)
+    return NotificationStatus(**report)
 
 
-def _stored_facts(story: Story) -> dict[str, Any]:
+def _stored_report(story: Story) -> dict[str, Any]:
     """Takes the times and the provider from the record or, while that lags behind, from Redis."""
     ledger = story.ledger
     if note := story.admission:
@@ -66,11 +66,11 @@ def _explanation(story: Story) -> str:
     return f"{story.headline}: {story.schedule_problem or cause}"
 
 
-def _attempts(story: Story, facts: dict[str, Any]) -> list[dict[str, Any]]:
+def _attempts(story: Story, report: dict[str, Any]) -> list[dict[str, Any]]:
     """Adds to the failed attempts those that a provider has accepted, which no store lists."""
     attempts = [{name: value for name, value in each.items() if value} for each in story.attempts]
-    if sent_at := facts.get("sent_at"):
-        sent = {"at": sent_at, "provider": facts["provider"], "outcome": "sent"}
+    if sent_at := report.get("sent_at"):
+        sent = {"at": sent_at, "provider": report["provider"], "outcome": "sent"}
         attempts.insert(_attempts_up_to(story, story.generation), sent)
     if story.generation >= SECOND and story.has_second_try:
         first = story.records[0]

@@ -16,7 +16,7 @@ from notify.intake.permissions import checked_recipient, id_from_text
 from notify.lookup import listing
 from notify.lookup.identities import identities_of
 from notify.lookup.readings import check_label_names
-from notify.lookup.record_facts import record_facts
+from notify.lookup.record_report import record_report
 from notify.lookup.status import look_up
 from notify.lookup.story import Story
 from notify.lookup.unclaimed import has_unseen, held_for
@@ -161,11 +161,11 @@ def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
         return NotificationPage(notifications=[], next=own.changed_after)
     page = listing.list_notifications(own, services.stores.records, services.schedules)
     found = [
-        NotificationSummary(**record_facts(each.record), send_at=each.send_at)
+        NotificationSummary(**record_report(each.record), send_at=each.send_at)
         for each in page.scheduled
     ]
     found += [
-        NotificationSummary(**record_facts(each), second_try=awaits_second_try(each))
+        NotificationSummary(**record_report(each), second_try=awaits_second_try(each))
         for each in page.records
     ]
     return NotificationPage(notifications=found, next=page.next)

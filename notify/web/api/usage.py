@@ -10,7 +10,7 @@ from fastapi import APIRouter, Query
 from pydantic import Field
 
 from notify.config.api_keys import ApiKey
-from notify.lookup.usage import Dimension, read_month, usage_facts
+from notify.lookup.usage import Dimension, read_month, usage_report
 from notify.web.api.access import KeyedRoute, key_with
 from notify.web.api.models import _Answer, _Request
 from notify.web.api.problems import documented
@@ -75,4 +75,4 @@ def get_usage(
     if key.isolated:
         return Usage(month=str(month), rows=[], notes=[])
     per = query.per or ["application"]
-    return Usage.model_validate(usage_facts(services.stores, month, per, now))
+    return Usage.model_validate(usage_report(services.stores, month, per, now))

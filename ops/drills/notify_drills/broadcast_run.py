@@ -66,9 +66,9 @@ def run_broadcast_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -
             settled = wait_until_settled(api, drill.poll, screen.announce)
             screen.announce("queues: empty; stopping the processes" if settled else "giving up")
             site.processes.stop()
-            facts = drill.result(settled, time.monotonic() - started)
-        screen.finish(facts, save_tally(facts, directory))
-    return bool(facts["passed"])
+            report = drill.result(settled, time.monotonic() - started)
+        screen.finish(report, save_tally(report, directory))
+    return bool(report["passed"])
 
 
 def take_broadcast_tally(

@@ -71,9 +71,9 @@ def run_people_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> b
             settled = wait_until_settled(api, drill.poll, screen.announce)
             screen.announce("queues: empty; stopping the processes" if settled else "giving up")
             site.processes.stop()
-            facts = drill.result(settled, time.monotonic() - started)
-        screen.finish(facts, save_tally(facts, directory))
-    return bool(facts["passed"])
+            report = drill.result(settled, time.monotonic() - started)
+        screen.finish(report, save_tally(report, directory))
+    return bool(report["passed"])
 
 
 class _PeopleDrill:

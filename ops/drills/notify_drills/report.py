@@ -120,12 +120,12 @@ class DrillResult:
         }
 
 
-def save_tally(facts: Mapping[str, Any], directory: Path) -> Path:
+def save_tally(report: Mapping[str, Any], directory: Path) -> Path:
     """Writes a drill's result below ``directory``, and returns the path. Raises ``NotifyError``."""
-    path = directory / "accounts" / f"{facts['drill']}-{facts['run']}.json"
+    path = directory / "accounts" / f"{report['drill']}-{report['run']}.json"
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(json.dumps(facts, ensure_ascii=False, indent=2) + "\n", encoding="utf-8")
+        path.write_text(json.dumps(report, ensure_ascii=False, indent=2) + "\n", encoding="utf-8")
     except OSError as error:
         raise NotifyError(f"{path}: cannot be written: {error.strerror}") from error
     return path
@@ -279,13 +279,13 @@ class DrillScreen:
         for name, bar in self._bars.items():
             self._progress.update(bar, completed=completed[name], total=total)
 
-    def finish(self, facts: dict[str, Any], saved: Path) -> None:
+    def finish(self, report: dict[str, Any], saved: Path) -> None:
         self._progress.stop()
         if self._as_json:
-            sys.stdout.write(json.dumps(facts, indent=2) + "\n")
+            sys.stdout.write(json.dumps(report, indent=2) + "\n")
             return
         self._console.print()
-        if hosts := facts["hosts"]:
+        if hosts := report["hosts"]:
             table = Table(
                 *hosts[0], box=None, pad_edge=False, header_style="dim", title_justify="left"
             )
@@ -295,34 +295,34 @@ class DrillScreen:
             for row in hosts:
                 table.add_row(*("never" if each is None else str(each) for each in row.values()))
             self._console.print(table)
-        elif facts["faults"]:
+        elif report["faults"]:
             columns = ("fault", "times", "median s", "longest s")
             table = Table(
                 *columns, box=None, pad_edge=False, header_style="dim", title_justify="left"
             )
             table.title = "from the fault to the first send after it"
-            for kind, summary in facts["recovery"].items():
+            for kind, summary in report["recovery"].items():
                 table.add_row(
                     kind, *("" if each is None else str(each) for each in summary.values())
                 )
             self._console.print(table)
 
         table = Table("", "", box=None, pad_edge=False, show_header=False, title_justify="left")
-        table.title = f"drill {facts['drill']} on RabbitMQ {facts['rabbitmq']}"
-        for name, value in tally_lines(facts):
+        table.title = f"drill {report['drill']} on RabbitMQ {report['rabbitmq']}"
+        for name, value in tally_lines(report):
             table.add_row(name, value)
         self._console.print(table)
 
-        for problem in facts["problems"]:
+        for problem in report["problems"]:
             self._console.print(Text(legible(f"FAILED: {problem}"), style="bold red"))
-        if facts["passed"]:
+        if report["passed"]:
             self._console.print(Text("passed", style="bold green"))
         self._console.print(f"the whole account: {saved}")
 
 
-def tally_lines(facts: Mapping[str, Any]) -> list[tuple[str, str]]:
+def tally_lines(report: Mapping[str, Any]) -> list[tuple[str, str]]:
     """The tally for people, one row for each line of it."""
-    tally = dict(facts["account"])
+    tally = dict(report["account"])
     rows: list[tuple[str, str]] = []
     for name, value in tally.items():
         if name == "archived":

@@ -92,8 +92,8 @@ def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
             site.processes.stop()
             result = run.result(time.monotonic() - started)
 
-        facts = result.to_dict()
-        screen.finish(facts, save_tally(facts, directory))
+        report = result.to_dict()
+        screen.finish(report, save_tally(report, directory))
     return result.passed
 
 

@@ -18,7 +18,7 @@ from notify.core.lifecycle.status import PENDING_STATES, SENT_STATES
 from notify.core.outcomes import Reason
 from notify.core.workflows.runs import HistoryKind
 from notify.lookup.status import look_up
-from notify.lookup.status_report import status_facts
+from notify.lookup.status_report import status_report
 from notify.lookup.story import Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -80,12 +80,12 @@ def _observe_results(
 
 def observe_family(parent: Story, members: Collection[ObservedStatus]) -> ObservedFamily:
     """It needs attention only if both the field and the advice of ``notify status`` say so."""
-    facts = status_facts(parent, (), ())
-    advises = facts["advice"] and facts["advice"]["calls_for_action"]
+    report = status_report(parent, (), ())
+    advises = report["advice"] and report["advice"]["calls_for_action"]
     return ObservedFamily(
         id=parent.id,
-        needs_attention=bool(facts["needs_attention"] and advises),
-        counted_as_sent=sum((facts["descendants"] or {}).get(state, 0) for state in SENT_STATES),
+        needs_attention=bool(report["needs_attention"] and advises),
+        counted_as_sent=sum((report["descendants"] or {}).get(state, 0) for state in SENT_STATES),
         members=members,
     )
 

@@ -103,7 +103,7 @@ def test_a_copy_is_stored_once_and_shown_only_with_its_own_record(site):
 def test_an_erasure_deletes_what_any_addressee_got_and_what_mentions_them(site, ada):
     site.keep(*to_ada(), sent("mention", **TO_BO, body=f"Ask\n{EMAIL}"), sent("other", **TO_BO))
     report = site.data.find(parse_person("person:ada"))
-    assert (report.facts["content"], report.texts["kept_content"]) == (7, 1)
+    assert (report.json_report["content"], report.texts["kept_content"]) == (7, 1)
     exported = site.data.export(report)["kept_content"]
     assert sorted(each["id"] for each in exported) == ["item", "number", "own", "run"]
     assert {each["body"] for each in exported} == {"A secret"}

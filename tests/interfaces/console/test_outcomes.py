@@ -15,7 +15,7 @@ from playwright.sync_api import expect
 from notify import Schedules
 from notify.core.directory.person import person_key
 from notify.lookup.status import look_up
-from notify.lookup.status_report import explained_facts, format_status
+from notify.lookup.status_report import explained_report, format_status
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
 from notify.web.console.person_paths import person_path
@@ -75,7 +75,7 @@ def status(site, id, *words):
         seen[:] = text, http
         agreed = http.get("explanation", "").startswith(story.headline)
         if agreed and http["state"] == story.state and all(each in text for each in words):
-            return Status(text, explained_facts(story), http)
+            return Status(text, explained_report(story), http)
         return None
 
     seen = []

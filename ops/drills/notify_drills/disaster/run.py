@@ -34,7 +34,7 @@ def run_disaster_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) ->
                 counts={f"{loss}: {what}": n for what, n in found.counts.items()},
                 wrong={f"{what} ({loss})": ids for what, ids in found.wrong.items()},
             )
-        facts = {
+        report = {
             "drill": plan.name,
             "run": plan.run,
             **({"seed": plan.seed} if plan.careless else {}),
@@ -49,5 +49,5 @@ def run_disaster_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) ->
             "rabbitmq": site.broker_version,
             "seconds": round(time.monotonic() - started, 1),
         }
-        screen.finish(facts, save_tally(facts, directory))
+        screen.finish(report, save_tally(report, directory))
     return not tally.wrong

@@ -51,7 +51,7 @@ def run_noisy_sender_drill(plan: DrillPlan, directory: Path, screen: DrillScreen
                 screen.announce(f"phase: {phase.name}")
                 running = _RunningPhase(phase, number, site, stores, screen)
                 tally |= take_phase_tally(running.conduct(plan.application))
-        facts = {
+        report = {
             "drill": plan.name,
             "run": plan.run,
             "passed": not tally.wrong,
@@ -66,7 +66,7 @@ def run_noisy_sender_drill(plan: DrillPlan, directory: Path, screen: DrillScreen
             "rabbitmq": site.broker_version,
             "seconds": round(time.monotonic() - started, 1),
         }
-        screen.finish(facts, save_tally(facts, directory))
+        screen.finish(report, save_tally(report, directory))
     return not tally.wrong
 
 

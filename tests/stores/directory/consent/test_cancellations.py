@@ -15,8 +15,8 @@ from notify.core.message import Envelope
 from notify.formats.recipients import hash_recipient
 from notify.maintenance.upgrade.release_0_4 import log_cancellations
 from notify.stores import Stores
-from notify.stores.archive.fact_purge import purge_facts
 from notify.stores.archive.schema import CHANGE_LOG
+from notify.stores.archive.subject_purge import purge_expired_subjects
 from notify.stores.directory.cancellations import cancellation_subject
 from notify.stores.ledger import Cancellation
 from notify.stores.ledger.claims import ClaimTerms, OnHold
@@ -169,7 +169,7 @@ def test_it_is_purged_once_it_has_expired_and_no_older_letter_exists(site, has_l
     letter = site.letter if has_letter else site.letter.evolve(dead_at=site.now + 2 * DAY)
     site.stores.dead_letters.add([letter])
     for now, rows in ((site.now, 1), (site.now + 3 * DAY, int(has_letter))):
-        purge_facts(site.stores.database, now, lambda: False)
+        purge_expired_subjects(site.stores.database, now, lambda: False)
         assert len(site.rows()) == rows
     site.lose_redis()
     site.archive()

@@ -16,7 +16,7 @@ from notify.formats.recipients import hash_recipient
 from notify.operations.change_log import erase_history, history
 from notify.schedules.store import Schedules
 from notify.stores.archive import DeadLetterFilter
-from notify.stores.archive.fact_purge import purge_facts
+from notify.stores.archive.subject_purge import purge_expired_subjects
 from tests.support.archive.databases import postgresql_in_release
 from tests.support.directory.erasing import (
     DEVICE,
@@ -120,7 +120,7 @@ def test_the_stores_keep_the_hash_of_an_erased_address_only_for_a_time(stores, p
     redis.delete(*keys)
     for days, is_purged in ((89, False), (91, True)):
         later = datetime.now(UTC) + timedelta(days=days)
-        assert bool(purge_facts(stores.database, later, lambda: False)) == is_purged
+        assert bool(purge_expired_subjects(stores.database, later, lambda: False)) == is_purged
     assert hash_recipient("sms", NUMBER) not in everything(stores)
 
 

@@ -22,7 +22,7 @@ from notify.schedules.schedule import read_schedule
 from notify.schedules.storage.entry import QUARANTINED
 from notify.schedules.store import Schedules
 from notify.stores.archive import DeadLetterFilter, DeadLetterStore, PrivacyStore
-from notify.stores.archive.fact_purge import purge_facts
+from notify.stores.archive.subject_purge import purge_expired_subjects
 from notify.stores.ledger import Ledger
 from tests.stores.directory.privacy.values import NUMBER, claim
 from tests.support.archive.databases import on_postgresql, postgresql_in_release
@@ -186,7 +186,7 @@ def test_messages_that_nobody_could_read(
             dead("odd", channel="sms", recipient="0151-12345678", notification={"x": NUMBER}),
         ]
     )
-    assert len(data.find(parse_person(NUMBER)).facts["unreadable_messages"]) == 4
+    assert len(data.find(parse_person(NUMBER)).json_report["unreadable_messages"]) == 4
     assert run().counts["messages"] == 4
     assert store.count(DeadLetterFilter(state="erased")) == 4
 
@@ -249,7 +249,7 @@ def test_texts_beside_the_letters(
     source = {"replay": {"wanted": {"text": "é 0151 12345678"}}}
     with closing(BatchStore(archive_url)) as batches:
         batches.add(Batch(name="r", source=source, corrections={"recipient": NUMBER}))
-    assert data.find(parse_person(NUMBER)).facts["texts"] == {"reveals": 1, "batches": 1}
+    assert data.find(parse_person(NUMBER)).json_report["texts"] == {"reveals": 1, "batches": 1}
     done = run()
     assert (done.counts["texts: reveals"], done.counts["texts: batches"]) == (1, 1)
     (reveal,) = store.reveals(9)
@@ -304,7 +304,9 @@ def test_nothing_of_them_is_left_in_the_files(
         # Only the mark has the hash: in its row and its index, and until it expires.
         stored = b"".join(file.read_bytes() for file in files)
         assert stored.count(who.key.encode()) == stored.count(f"erasure-mark:{who.key}".encode())
-        purged = purge_facts(store, datetime.now(UTC) + timedelta(days=91), lambda: False)
+        purged = purge_expired_subjects(
+            store, datetime.now(UTC) + timedelta(days=91), lambda: False
+        )
         assert purged == 2, "a mark for SMS, and one for WhatsApp"
         assert data.archive.vacuum()
         assert not [file for file in files if who.key.encode() in file.read_bytes()]
@@ -332,7 +334,7 @@ def test_what_is_known_is_shown_and_exported(
     store.add([theirs(), other("b", f"ask {NUMBER}")])
     claim(ledger, "a")
     found = data.find(parse_person(NUMBER))
-    shown = found.facts
+    shown = found.json_report
     assert (shown["letters"], shown["mentions"], shown["ledger"]) == (1, [2], 1)
     assert shown["letters_by_reason"] == {"recipient_refused": 1}
     assert NUMBER not in json.dumps(shown)
@@ -360,7 +362,7 @@ def test_schedules(settings: Settings, data: PersonalData, run: Erase) -> None:
         filed = {"channel": "sms", **SCHEDULES["theirs"]}
         schedules.put([read_schedule(settings, schedules.templates, "filed", filed, origin="file")])
         schedules.pause("theirs")
-        assert sorted(data.find(parse_person(NUMBER)).facts["schedules"]) == [
+        assert sorted(data.find(parse_person(NUMBER)).json_report["schedules"]) == [
             *("filed", "once", "other", "theirs"),
         ]
         done = run()
@@ -380,7 +382,7 @@ def test_a_schedule_names_them_at_the_start_of_a_line(
     recipient, body = "ada@example.com", "Write to\nada@example.com"
     with Schedules(settings) as schedules:
         schedules.add("other", {"channel": "sms", **SCHEDULES["other"], "body": body})
-    assert data.find(parse_person(recipient)).facts["schedules"] == ["other"]
+    assert data.find(parse_person(recipient)).json_report["schedules"] == ["other"]
 
 
 def test_schedules_that_cannot_be_read_are_searched_or_named(

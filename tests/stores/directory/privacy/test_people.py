@@ -87,7 +87,7 @@ def filled(stores, people):
 
 def counts(data, recipient):
     names = "people", "notifications", "letters", "steps", "digests", "inbox"
-    facts = data.find(parse_person(recipient)).facts
+    facts = data.find(parse_person(recipient)).json_report
     return [facts[name] for name in names]
 
 
@@ -97,7 +97,7 @@ def test_the_export_has_all_of_a_person_and_nothing_of_others(data, recipient):
     report = data.find(parse_person(recipient))
     exported = data.export(report)
 
-    assert [each for each in SECRETS if each in json.dumps(report.facts)] == []
+    assert [each for each in SECRETS if each in json.dumps(report.json_report)] == []
     text = json.dumps(exported, default=str)
     assert [each for each in SECRETS if each not in text] == []
     assert [each for each in (OTHER, "bo@", "harmless") if each in text] == []
@@ -186,7 +186,7 @@ def test_an_address_that_a_stored_person_does_not_have_leaves_that_person(data, 
 def test_people_who_share_an_address_lose_only_that(data, stores, people, ids, channel, address):
     for id in ids:
         people.put(id, sms=OTHER, **{channel: address})
-    assert data.find(parse_person(address)).facts["sharing"] == len(ids)
+    assert data.find(parse_person(address)).json_report["sharing"] == len(ids)
 
     erase(data, address)
 

@@ -14,13 +14,13 @@ from notify.stores.archive import PrivacyStore
 from notify.stores.archive.changes import changed_subjects
 from notify.stores.archive.erasure_notes import rebuild_notes
 from notify.stores.archive.meta import read_meta
-from notify.stores.directory.facts import KEPT_SECONDS
+from notify.stores.directory.expiring_subjects import KEPT_SECONDS
 from notify.stores.losses.archive_identity import is_another_archive
 from notify.stores.losses.sync import PAGE
 
 
-def restore_facts(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
-    """Restores people, opt-outs and the facts that stop a send, and ends the wait for them."""
+def restore_lost_changes(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
+    """Restores people, opt-outs and the expiring subjects, and ends the wait for them."""
     state = stores.change_sync.read(limit=1)
     if not (state.lost or needs_restore(stores)):
         return
@@ -34,7 +34,7 @@ def restore_facts(stores: Stores, *, apply: bool, examined: OnExamined) -> Itera
             break
         after = rows[-1].seq
         subjects = (row.subject for row in rows if not row.subject.startswith(SEND_ATS))
-        yield from (Repair(RepairAction.RESTORE_FACT, each) for each in subjects)
+        yield from (Repair(RepairAction.RESTORE_CHANGE, each) for each in subjects)
         examined(len(rows))
         if len(rows) < PAGE:
             break
@@ -54,4 +54,4 @@ def restore_erasure_notes(
     for note in rebuild_notes(PrivacyStore(stores.database), period, known, examined):
         if apply:
             stores.erasure_notes.add(note, age=evidence.now - instant(note.at))
-        yield Repair(RepairAction.RESTORE_FACT, f"erasure of {utc(instant(note.at))}")
+        yield Repair(RepairAction.RESTORE_CHANGE, f"erasure of {utc(instant(note.at))}")

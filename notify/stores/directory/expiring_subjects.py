@@ -1,7 +1,10 @@
-"""Facts that stop a send: cancellations, erasure marks, providers' modes and schedules' stops.
+"""The subjects of the change log that stop a send and later expire.
+
+They are cancellations, erasure marks, providers' modes, schedules' stops and plans of sequences.
+The Lua functions call such a subject a ``fact``.
 
 The keys that workers read cannot enter the change log, because every subject is restored as a hash
-without expiry. So each fact is also a subject of its own, whose field
+without expiry. So each of them is also a subject of its own, whose field
 ``kept_until`` has its expiry in epoch seconds. A restored subject has no expiry until ``sync`` has
 applied it to the key that workers read.
 
@@ -11,12 +14,12 @@ subject, which its copier then logs. The package ``upgrade`` logs such a cancell
 
 from typing import Final
 
-from notify.core.lifecycle.guard_retention import FACTS_KEPT
+from notify.core.lifecycle.guard_retention import EXPIRING_SUBJECTS_KEPT
 
-KEPT_SECONDS: Final = FACTS_KEPT
+KEPT_SECONDS: Final = EXPIRING_SUBJECTS_KEPT
 """A backup of up to this age can be reconciled with the other store."""
 
-FACT_FUNCTIONS: Final = (
+EXPIRING_SUBJECT_FUNCTIONS: Final = (
     f"local FACT_KEPT = {KEPT_SECONDS}"
     + """
 local function seconds_from_now(seconds)

@@ -9,15 +9,15 @@ from notify.core.workflows.conditions import without_conditions
 from notify.core.workflows.runs import without_quiet_waits
 
 
-def record_facts(record: NotificationRecord) -> dict[str, Any]:
+def record_report(record: NotificationRecord) -> dict[str, Any]:
     """A record for JSON, without the hash, from which a phone number could be worked out."""
-    facts = asdict(record) | {
+    report = asdict(record) | {
         "run": InternalLabels(record.labels).run,
         "labels": dict(without_conditions(record.labels)),
         "attempts": without_quiet_waits(record.attempts, record.channel),
     }
-    del facts["moved"], facts["route"], facts["segments"], facts["country"]
-    del facts["second_try_until"], facts["is_second_try"], facts["is_unsent"]
-    for each in (facts, *facts["copies"]):
+    del report["moved"], report["route"], report["segments"], report["country"]
+    del report["second_try_until"], report["is_second_try"], report["is_unsent"]
+    for each in (report, *report["copies"]):
         del each["recipient_key"]
-    return facts
+    return report

@@ -15,7 +15,7 @@ def device_key(address: str) -> str:
     return hash_recipient("push", address)[:DEVICE_KEY_LENGTH]
 
 
-def person_facts(person: Person, *, reveal: bool = False) -> dict[str, Any]:
+def person_report(person: Person, *, reveal: bool = False) -> dict[str, Any]:
     """The person as commands and the API show them.
 
     Addresses, the name and the properties are masked, unless ``reveal``.
@@ -40,11 +40,11 @@ def person_facts(person: Person, *, reveal: bool = False) -> dict[str, Any]:
             }
             for each in person.devices
         ],
-        "preferences": [*map(_preference_facts, person.preferences)],
-        "tenant_preferences": [*map(_preference_facts, person.tenant_preferences)],
+        "preferences": [*map(_preference_report, person.preferences)],
+        "tenant_preferences": [*map(_preference_report, person.tenant_preferences)],
     }
 
 
-def _preference_facts(preference: Preference) -> dict[str, Any]:
-    facts = asdict(preference) | {"at": preference.at.isoformat()}
-    return {name: value for name, value in facts.items() if value is not None}
+def _preference_report(preference: Preference) -> dict[str, Any]:
+    report = asdict(preference) | {"at": preference.at.isoformat()}
+    return {name: value for name, value in report.items() if value is not None}

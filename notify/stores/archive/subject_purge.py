@@ -1,4 +1,4 @@
-"""Purges the expired facts of the change log; see ``stores.directory.facts``.
+"""Purges the expired subjects of the change log; see ``stores.directory.expiring_subjects``.
 
 A cancellation outlives its expiry while an older dead letter exists, which could be replayed.
 """
@@ -9,7 +9,7 @@ from typing import Final
 
 from sqlalchemy import Connection, delete, select
 
-from notify.core.directory.changes import CANCELLATIONS, FACTS
+from notify.core.directory.changes import CANCELLATIONS, EXPIRING_SUBJECTS
 from notify.core.time.times import instant
 from notify.stores.archive.changes import current_states, last_change, subjects_after
 from notify.stores.archive.database import Database, among
@@ -19,8 +19,8 @@ from notify.stores.archive.schema import CHANGE_LOG, DEAD_LETTERS
 _PAGE: Final = 500
 
 
-def purge_facts(archive: Database, now: datetime, stop: Callable[[], bool]) -> int:
-    """Deletes the expired facts, and returns their number.
+def purge_expired_subjects(archive: Database, now: datetime, stop: Callable[[], bool]) -> int:
+    """Deletes the expired subjects, and returns their number.
 
     It works in short transactions, and asks ``stop`` between them.
     """
@@ -30,7 +30,7 @@ def purge_facts(archive: Database, now: datetime, stop: Callable[[], bool]) -> i
         before = min(now, instant(connection.scalar(first.limit(1))) or now)
     return sum(
         _purge(archive, family, before if family == CANCELLATIONS else now, stop)
-        for family in FACTS
+        for family in EXPIRING_SUBJECTS
     )
 
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify.formats.recipients import hash_recipient
-from notify.stores.archive.fact_purge import purge_facts
+from notify.stores.archive.subject_purge import purge_expired_subjects
 from notify.stores.limits import ProviderRef
 from tests.maintenance.recovery.backed_up_site import site
 from tests.support.archive.databases import on_sqlite
@@ -76,4 +76,9 @@ def test_only_a_mode_that_has_ended_is_purged(site):
     set_mode(site, "released", "enabled")
     site.archive()
     times = (datetime.now(UTC) + timedelta(days=days) for days in (89, 91, 101, 9999))
-    assert [purge_facts(site.database, at, lambda: False) for at in times] == [0, 1, 1, 0]
+    assert [purge_expired_subjects(site.database, at, lambda: False) for at in times] == [
+        0,
+        1,
+        1,
+        0,
+    ]

@@ -181,7 +181,7 @@ def deploy(
         )
         made.append(deployment)
         if loan:
-            loan.note_declared()
+            loan.record_declared()
         return deployment
 
     with ExitStack() as resources:

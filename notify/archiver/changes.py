@@ -200,11 +200,11 @@ class Copier:
                 yield subjects
 
 
-def note_checkpoint(redis: ChangeSync, archive: Database) -> bool:
+def record_checkpoint(redis: ChangeSync, archive: Database) -> bool:
     """Tells Redis how far the archive's records have come. There is never a next page."""
     known = redis.records_checkpoint()
     if (checkpoint := move_checkpoint(archive, known)) != known:
-        redis.note_records_checkpoint(checkpoint)
+        redis.store_records_checkpoint(checkpoint)
     return False
 
 
@@ -226,7 +226,7 @@ def change_jobs(
         "changes": job(keep, lambda poll: keeper.has_work(poll.log, poll.archive.meta)),
         "copies of changes": job(copier.step, lambda _: copier.has_work()),
         "checkpoints": job(
-            lambda: note_checkpoint(redis, archive),
+            lambda: record_checkpoint(redis, archive),
             lambda poll: poll.log.records_checkpoint != poll.archive.meta[LAST_RECORD],
         ),
     }

@@ -43,7 +43,7 @@ def compact_page(
     try:
         page = records.find(wanted)
     except InvalidInput:  # the archive was replaced, or restored from a backup
-        compaction.note_cursor("0")
+        compaction.record_cursor("0")
         return True
     if 0 < (due := len([*takewhile(is_due, page.records)])) < len(page.records):
         page = records.find(replace(wanted, limit=due))
@@ -56,7 +56,7 @@ def compact_page(
             if e.state in (*SENT_STATES, *CLOSED_STATES) and e.changed_at < now
         ]
     )
-    compaction.note_cursor(page.next)
+    compaction.record_cursor(page.next)
     return len(page.records) == _PAGE
 
 

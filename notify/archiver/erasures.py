@@ -59,7 +59,7 @@ class LateLetters:
                 self._unlist(head)
             if head.about and people[head.about].erased_at:
                 self._check_step(head, people[head.about])
-        stores.erasures.note_checked(heads[-1].seq)
+        stores.erasures.mark_checked(heads[-1].seq)
         return True
 
     def _check_step(self, head: LetterHead, about: Person) -> None:

@@ -54,7 +54,7 @@ class ArchiveHealth:
         self._lock = threading.Lock()
         self._probed_at = self._cleared_at = self._relapsed_at = -math.inf
 
-    def note_failure(self, error: StoreUnavailable) -> None:
+    def remember_failure(self, error: StoreUnavailable) -> None:
         with self._lock:
             self.problem, now = str(error), self._clock()
             if now < max(self._cleared_at, self._relapsed_at) + _RELAPSE_WITHIN:

@@ -43,7 +43,7 @@ def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:
     page, checked = stores.change_sync.read_command(1), stores.erasures.checked_command()
     partitions = stores.ledger.partitions
     records = Command[int]("XLEN", partitions.home.stream, read_only=True)
-    watch.note_durable(archive.meta.get(COUNTER, 0))
+    watch.remember_durable(archive.meta.get(COUNTER, 0))
     watch.check(page, checked, records)
     return Poll(
         archive=archive,

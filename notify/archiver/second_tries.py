@@ -85,7 +85,7 @@ class SecondTryRelay:
         labels = first.channel, first.priority, first.provider, outcome
         self._metrics.second_tries.labels(*labels).inc()
 
-    def note_receipts(self, receipts: Iterable[DeliveryReceipt]) -> None:
+    def remember_receipts(self, receipts: Iterable[DeliveryReceipt]) -> None:
         """Remembers the copies that these receipts make needless, for ``tidy`` to delete.
 
         That need not survive a restart, because a copy lapses within minutes.
@@ -122,5 +122,5 @@ class SecondTryRelay:
         if ended := [replace(each, second_try_until=None) for each in records if each.id in ids]:
             marks = [(run, each.id, False) for each in ended if (run := awaiting_run(each))]
             if marks:
-                self._ledger.runs.note_receipts(marks)
+                self._ledger.runs.remember_receipts(marks)
             self._stores.records.end_second_tries(ended)

@@ -12,7 +12,7 @@ from notify.runtime.telemetry.jobs import Job
 from notify.stores import Stores
 from notify.stores.archive.meta import read_meta
 from notify.stores.archive.records.usage import count_usage, has_uncounted
-from notify.stores.archive.records.usage_gaps import note_gaps
+from notify.stores.archive.records.usage_gaps import record_gaps
 from notify.stores.key_uses import KeyUses
 
 # Changes gather for so many seconds, so that steady traffic pays for few commits.
@@ -34,7 +34,7 @@ class UsageCounter:
         stores = self._stores
         if self._clock() >= self._gaps_due:  # first, because counting hides that it had stopped
             keep_sent = stores.settings.archive.keep_sent
-            note_gaps(stores.database, datetime.now(UTC), keep_sent, stores.stream.dropped())
+            record_gaps(stores.database, datetime.now(UTC), keep_sent, stores.stream.dropped())
             self._gaps_due = self._clock() + _GAP_INTERVAL
         if not has_uncounted(meta := read_meta(stores.database)):
             return False

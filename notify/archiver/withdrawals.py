@@ -16,7 +16,7 @@ from notify.stores.archive.ids import latest_labels
 from notify.stores.archive.inbox import ItemKey
 from notify.stores.archive.records.digest_items import digests_of, digests_of_broadcast
 from notify.stores.cancellations import Candidate, covering_each, items_in
-from notify.stores.deleting_items import note_deletion
+from notify.stores.deleting_items import record_deletion
 from notify.stores.inbox_deletions import ANYBODY
 
 PAGE: Final = 250
@@ -118,7 +118,7 @@ def are_withdrawn(items: Sequence[NewItem], stores: Stores) -> list[bool]:
 def _withdraw_from_runs(runs: Collection[str], stores: Stores, dry_run: bool) -> int:
     ids = {message_id(each, INBOX_CHANNEL): each for each in with_inbox_item(runs, stores)}
     if ids and not dry_run:
-        note_deletion(stores, ANYBODY, ids)
+        record_deletion(stores, ANYBODY, ids)
         delete_items([e for e in stores.inbox.with_ids(ids) if e.run == ids[e.id]], stores)
     return len(ids)
 

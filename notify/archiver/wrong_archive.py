@@ -56,5 +56,5 @@ def require_no_rival(stores: Stores) -> None:
 
 def end_waiting(stores: Stores) -> None:
     """Lets the archivers of this archive start."""
-    stores.archivers.note_location(archive_location(stores.settings.archive.url))
+    stores.archivers.record_location(archive_location(stores.settings.archive.url))
     delete_meta(stores.database, WAITED_FOR)

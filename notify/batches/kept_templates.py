@@ -20,7 +20,7 @@ def keep_template(versions: TemplateVersions, template: Template, file_hash: str
     try:
         versions.keep(template.version, template.packed)
         if file_hash:
-            versions.note_file(file_hash, template.version)
+            versions.record_file(file_hash, template.version)
     except LedgerUnavailable as error:
         fields = event(template=template.name, problem=str(error))
         log.warning("the batch can resume only while its template is unchanged", extra=fields)

@@ -21,5 +21,5 @@ class OccurrenceSource(Protocol):
         ``named`` says that somebody has selected the letters one by one.
         """
 
-    def note_sent(self, letters: Sequence[DeadLetter]) -> None:
+    def mark_sent(self, letters: Sequence[DeadLetter]) -> None:
         """Tells their schedules that these letters are published."""

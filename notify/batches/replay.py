@@ -464,7 +464,7 @@ class Replays:
             for number, each in taken.items()
         }
         self._publish(window, self._open(window, opening, taken))
-        self.occurrences.note_sent(window.sent_letters())
+        self.occurrences.mark_sent(window.sent_letters())
         self.batches.record_results([*window.results.values()])
         yield from window.row_results()
 
@@ -559,7 +559,7 @@ class Replays:
                 opened[number] = replaying.envelope
             elif taken[number].before and record.generation >= generation:
                 # An earlier run published it, and a worker has received it.
-                window.note_sent(number, generation)
+                window.mark_sent(number, generation)
             else:
                 window.leave_out(number, _REFUSALS.get(record.state, LeftOutReason.ON_ITS_WAY))
         return opened
@@ -573,9 +573,9 @@ class Replays:
         for published in self.publisher.publish_many(outgoing, window=len(outgoing) + 1):
             number = published.key
             if published.error is None:
-                window.note_sent(number, envelopes[number].generation)
+                window.mark_sent(number, envelopes[number].generation)
             else:
-                window.note_error(number, published.error)
+                window.record_error(number, published.error)
 
 
 def _is_provider_down(facts: LetterFacts, down: Mapping[str, Mapping[str, bool]]) -> bool:

@@ -39,7 +39,7 @@ from notify.formats.recipients.addressees import without_addressees
 from notify.intake import prepare
 from notify.providers.routing import candidates
 from notify.stores.archive import ArchivedLetter, DeadLetterFilter
-from notify.stores.archive.letters.dismissing import DISMISSED_NOTE
+from notify.stores.archive.letters.dismissing import DISMISSED_REMARK
 from notify.stores.archive.letters.rows import DELIVERED, OPEN, REPLAYED
 from notify.stores.directory.suppressions import Suppression
 from notify.stores.ledger import Cancellation, RecordSummary
@@ -117,7 +117,7 @@ class LeftOutReason(StrEnum):
     READDRESSED = "other recipient", "its schedule now has another recipient, topic or tenant"
     PURGED = "purged", "it is no longer in the archive"
     CANCELLED = "cancelled", "the replay was cancelled before its turn"
-    DISMISSED = "dismissed", DISMISSED_NOTE
+    DISMISSED = "dismissed", DISMISSED_REMARK
 
 
 STORED_EXPLANATIONS: Final = {

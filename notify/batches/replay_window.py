@@ -49,13 +49,13 @@ class ReplayWindow:
             note=reason.for_commands(note),
         )
 
-    def note_sent(self, number: int, generation: int) -> None:
+    def mark_sent(self, number: int, generation: int) -> None:
         letter = self.letters[number]
         self.results[number] = replace(
             letter, result=SENT, generation=generation, other=None, note=""
         )
 
-    def note_error(self, number: int, error: NotifyError) -> None:
+    def record_error(self, number: int, error: NotifyError) -> None:
         """Notes that publishing has failed. After a temporary error, the letter stays taken."""
         self._errors[number] = error
         if not isinstance(error, TEMPORARY):

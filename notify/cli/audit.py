@@ -66,17 +66,17 @@ def audited(
             detail = _words(command, [each for each in given if isinstance(each, click.Option)])
             try:
                 entry = by, action, subject, f"command line {detail}".strip()
-                _note_in_archive(directory, entry, at)
+                _record_in_archive(directory, entry, at)
             except (ConfigError, StoreUnavailable) as error:
                 warn(f"recorded in the system log only: {str(error).splitlines()[0]}")
 
 
-def _note_in_archive(
+def _record_in_archive(
     directory: Path | None, entry: tuple[str, str, str, str], at: datetime
 ) -> None:
     # ``notify send`` would otherwise load the database's libraries.
     from notify.stores.archive import migrations
-    from notify.stores.archive.actions import note_action
+    from notify.stores.archive.actions import store_action
     from notify.stores.archive.database import Database
 
     url = load_settings(directory).archive.url
@@ -87,7 +87,7 @@ def _note_in_archive(
             # Like a missing file, an empty database is left for the first process to set up.
             has_tables = migrations.version(connection) is not None
         if has_tables:
-            note_action(archive, *entry, at=at)
+            store_action(archive, *entry, at=at)
 
 
 def _may_write(url: str) -> bool:

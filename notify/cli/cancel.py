@@ -237,13 +237,13 @@ def _cancel(
             withdrawn = withdrawal.took_effect
             report.notes.append(withdrawal.describe(done=yes))
     if request.kind == ID and not report.counts:
-        report.notes += _prefix_notes(context, request.value)
+        report.notes += _prefix_hints(context, request.value)
     report.notes += [note] if note else []
     json_report = asdict(report) | {"counts": dict(report.counts), "withdrawn": withdrawn}
     return json_report, [*report_lines(report)]
 
 
-def _prefix_notes(context: Context, id: str) -> list[str]:
+def _prefix_hints(context: Context, id: str) -> list[str]:
     """Names the notifications that may have been meant. A cancellation never guesses its id."""
     try:
         with Schedules(context.settings) as schedules:

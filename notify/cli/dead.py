@@ -112,7 +112,7 @@ def list_(
     found, total = store.find(selection), store.count(selection, _MAX_COUNTED + 1)
     rows = found[:limit]
     if reveal:
-        _note_reveal(store, context.by, "dead list", rows)
+        _record_reveal(store, context.by, "dead list", rows)
     report = [list_report(row, reveal) for row in rows]
     if as_json:
         capped = {"total_is_a_minimum": True} if total > _MAX_COUNTED else {}
@@ -128,13 +128,13 @@ def list_(
         echo(f"more: --after {rows[-1].seq}")
 
 
-def _note_reveal(
+def _record_reveal(
     store: DeadLetterStore, by: str, command: str, rows: Sequence[ArchivedLetter]
 ) -> None:
     """Records in the audit log which letters are about to be shown with personal data."""
     numbers = ", ".join(str(row.seq) for row in rows[:10])
     more = f" and {len(rows) - 10} more" if len(rows) > 10 else ""
-    store.note_reveal(by, f"{command} {numbers}{more}".strip(), len(rows))
+    store.store_reveal(by, f"{command} {numbers}{more}".strip(), len(rows))
 
 
 @dead.command()
@@ -173,7 +173,7 @@ def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
     stores = context.stores
     rows = find_letters(stores, key, any_prefix=True)
     if reveal:
-        _note_reveal(stores.dead_letters, context.by, "dead show", rows)
+        _record_reveal(stores.dead_letters, context.by, "dead show", rows)
     facts = [letter_history(row, stores, reveal) for row in rows]
     show(facts, "\n\n".join(map(format_history, facts)), as_json=as_json)
 
@@ -213,7 +213,7 @@ def export(context: Context, /, style: str, output: str, reveal: bool, **filters
     selection = to_filter(context, filters, limit=None)
     store = context.stores.dead_letters
     if reveal:
-        store.note_reveal(context.by, f"dead export --format {style}", store.count(selection))
+        store.store_reveal(context.by, f"dead export --format {style}", store.count(selection))
     as_json = json_writer(default=str)
     written = 0
     with context.caller.create_text(Path(output)) as file:

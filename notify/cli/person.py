@@ -126,7 +126,7 @@ def show_(context: Context, person_id: str, reveal: bool, as_json: bool) -> None
     """Show a person's addresses, devices and preferences."""
     found = _people(context).get(person_id)
     if reveal:
-        context.stores.dead_letters.note_reveal(context.by, f"person show {found.key[:12]}", 1)
+        context.stores.dead_letters.store_reveal(context.by, f"person show {found.key[:12]}", 1)
     _show(found, as_json=as_json, reveal=reveal)
 
 

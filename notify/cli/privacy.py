@@ -90,7 +90,7 @@ def show_person(
     with PersonalData(context.settings) as data:
         report = data.find(_person(context, recipient, channel))
         if reveal:
-            context.stores.dead_letters.note_reveal(
+            context.stores.dead_letters.store_reveal(
                 context.by, "privacy show", report.json_report["letters"]
             )
             print_json(data.export(report))

@@ -249,7 +249,7 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
         (entry,) = with_suppressions(schedules, context.stores.suppressions, [schedules.get(name)])
         begun = _begun(schedules, name)
     if reveal:
-        context.stores.dead_letters.note_reveal(context.by, f"schedule show {name}", 1)
+        context.stores.dead_letters.store_reveal(context.by, f"schedule show {name}", 1)
     report, schedule = _json_report(entry), entry.schedule
     following = (
         []

@@ -79,7 +79,7 @@ def _revealed(story: Story, context: Context) -> tuple[list[dict[str, Any]], lis
     stores, facts, lines = context.stores, [], []
     contents = sent_contents(story, stores) or [sent_content(story, stores)]
     if count := sum(each.content is not None for each in contents):
-        stores.dead_letters.note_reveal(context.by, f"content of {story.id}", count)
+        stores.dead_letters.store_reveal(context.by, f"content of {story.id}", count)
     for each in contents:
         id = each.story.id
         if each.content is None:

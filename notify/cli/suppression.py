@@ -56,7 +56,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
     total = sum(map(stored.count, channels))
     newest = sorted(found, key=lambda each: each.since, reverse=True)[:limit]
     if reveal:
-        context.stores.dead_letters.note_reveal(context.by, "suppression list", len(newest))
+        context.stores.dead_letters.store_reveal(context.by, "suppression list", len(newest))
     rows = [
         {
             "channel": each.channel,
@@ -138,7 +138,7 @@ def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
     """
     found = context.stores.suppressions.failing("webhook", limit=limit)
     if reveal:
-        context.stores.dead_letters.note_reveal(context.by, "suppression failing", len(found))
+        context.stores.dead_letters.store_reveal(context.by, "suppression failing", len(found))
     held = context.stores.limits.receiver_pauses(
         [canonical("webhook", each.recipient) for each in found]
     )

@@ -94,7 +94,7 @@ def export_table(context: Context, path: str, what: str, write: Callable[[TextIO
     """
     with TemporaryFile("w+", encoding="utf-8", newline="") as rows:
         count = write(rows)
-        context.stores.dead_letters.note_reveal(context.by, what, count)
+        context.stores.dead_letters.store_reveal(context.by, what, count)
         rows.seek(0)
         target = (
             nullcontext(sys.stdout) if path == STREAM else context.caller.create_text(Path(path))

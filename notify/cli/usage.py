@@ -14,8 +14,8 @@ from notify.lookup.usage import (
     Dimension,
     csv_rows,
     read_month,
+    usage_caveats,
     usage_columns,
-    usage_notes,
     usage_report,
     usage_rows,
 )
@@ -59,7 +59,7 @@ def usage(
     if as_json:
         print_json(usage_report(stores, month, per, now))
         return
-    notes = usage_notes(stores, month, now)
+    notes = usage_caveats(stores, month, now)
     if as_csv:
         csv.writer(sys.stdout).writerows(csv_rows(stores, month, per))
     elif rows := [*usage_rows(stores, month, per)]:

@@ -22,7 +22,7 @@ IN_CHANNEL_FILES: Final = {
 def drop_withdrawn(values: dict[str, Any], keys: Mapping[str, str]) -> list[str]:
     """Removes these keys from a file's values, and returns a note for each that it had."""
     return [
-        _note(found, instead)
+        _warning(found, instead)
         for key, instead in keys.items()
         for found in _drop(values, key.split("."))
     ]
@@ -31,7 +31,7 @@ def drop_withdrawn(values: dict[str, Any], keys: Mapping[str, str]) -> list[str]
 def withdrawn_variables(environ: Mapping[str, str]) -> list[str]:
     """Returns a note for each variable that sets a withdrawn key of ``notify.toml``."""
     names = {f"NOTIFY_{key.replace('.', '_').upper()}": key for key in IN_MAIN_FILE}
-    return [_note(name, IN_MAIN_FILE[key]) for name, key in names.items() if environ.get(name)]
+    return [_warning(name, IN_MAIN_FILE[key]) for name, key in names.items() if environ.get(name)]
 
 
 def _drop(values: Any, path: Sequence[str]) -> Iterator[str]:
@@ -47,5 +47,5 @@ def _drop(values: Any, path: Sequence[str]) -> Iterator[str]:
             yield name
 
 
-def _note(name: str, instead: str) -> str:
+def _warning(name: str, instead: str) -> str:
     return f"{name}: is ignored; {instead}. You can remove it"

@@ -89,9 +89,9 @@ class TenantAccounts:
         with suppress(LedgerUnavailable):
             self._stores.accounts.return_trial(account.tenant, account.stored)
 
-    def note_slow_down(self, account: "OpenAccount") -> None:
+    def record_slow_down(self, account: "OpenAccount") -> None:
         """Makes the account's sends ask for slots for a while. Raises ``LedgerUnavailable``."""
-        self._stores.accounts.note_slow_down(account.tenant, account.stored)
+        self._stores.accounts.record_slow_down(account.tenant, account.stored)
 
     def success_commands(self, own: OwnAccounts, name: str) -> Sequence[Command[Any]]:
         """Returns the commands that end an account's failures, if it has any."""
@@ -125,7 +125,7 @@ class TenantAccounts:
         is_evidence = result == "failed" or reservation.first_attempt or reservation.account_trial
         account.has_failed = True
         with suppress(LedgerUnavailable):
-            since, is_reported = store.note_failure(
+            since, is_reported = store.remember_failure(
                 account.tenant,
                 account.stored,
                 account.settings.breaker,

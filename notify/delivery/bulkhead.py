@@ -194,7 +194,7 @@ class Bulkhead:
                 if silent:
                     receiver.share = 1
                 else:
-                    self._note_response(receiver, latency)
+                    self._record_response(receiver, latency)
             receiver.host.freed.notify()
 
     def postpone(self, url: str, least: float = 0.0) -> float:
@@ -282,7 +282,7 @@ class Bulkhead:
         receiver.waiting -= 1
         self._waiting -= 1
 
-    def _note_response(self, receiver: ReceiverStats, latency: float) -> None:
+    def _record_response(self, receiver: ReceiverStats, latency: float) -> None:
         receiver.host.responded_at = receiver.responded_at = receiver.last_heard = self._clock()
         if latency > QUICK:
             receiver.slow += 1

@@ -55,7 +55,7 @@ class EvaluatingPipeline(BasePipeline):
         """
         try:
             copies, now = self.lost_children(repeat), self.now()
-            self.ledger.note_repeated(each.record.id for each in copies if each.record.is_lost)
+            self.ledger.mark_repeated(each.record.id for each in copies if each.record.is_lost)
         except ShardUnavailable:
             return False
 

@@ -138,7 +138,7 @@ class ProviderHealth:
         Raises ``LedgerUnavailable``, and keeps the samples for the next report then.
         """
         with self.reporting() as report:
-            self.note_states(self._limits.report(self.channel, *report))
+            self.record_states(self._limits.report(self.channel, *report))
 
     @contextmanager
     def reporting(self) -> Iterator[Report]:
@@ -155,7 +155,7 @@ class ProviderHealth:
                         self._samples[name] += sample
                 raise
 
-    def note_states(self, states: dict[str, ProviderState]) -> None:
+    def record_states(self, states: dict[str, ProviderState]) -> None:
         """Adopts the result of a report, and logs the changes. Call it within ``reporting``."""
         for name, state in states.items():
             before = self._states[name]

@@ -52,4 +52,4 @@ class HealthReports:
             reports = {each.channel: stack.enter_context(each.reporting()) for each in channels}
             states = self._limits.report_channels(reports)
             for each in channels:
-                each.note_states(states[each.channel])
+                each.record_states(states[each.channel])

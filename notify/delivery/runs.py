@@ -93,7 +93,9 @@ class RunPipeline(EvaluatingPipeline):
         elif isinstance(verdict, PermanentFailure):
             outcome, events = verdict, ()
             if verdict.reason != Reason.ERASED:
-                events = self.until_durable(partial(self.router.unnoted_messages, envelope, reads))
+                events = self.until_durable(
+                    partial(self.router.unrecorded_messages, envelope, reads)
+                )
             if envelope.kind is Kind.DIGEST:
                 self.until_durable(partial(self.router.digests.end, envelope, verdict))
         else:
@@ -137,7 +139,7 @@ class RunPipeline(EvaluatingPipeline):
     def _name_messages(self, poison: Envelope) -> None:
         """Adds the messages that a poison run has made to its history, for its result."""
         run = poison.notification
-        if events := self.router.unnoted_messages(poison, self.router.read(run)):
+        if events := self.router.unrecorded_messages(poison, self.router.read(run)):
             self.ledger.add_events(run.id, poison.generation, events)
 
     def lost_children(self, repeat: Envelope) -> list[Copy]:

@@ -32,7 +32,7 @@ from notify.stores.ledger import Ledger, NextStep
 
 log = logging.getLogger(__name__)
 
-_NOTE_EVERY: Final = 5.0
+_RECORD_EVERY: Final = 5.0
 
 
 def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
@@ -123,15 +123,15 @@ class StepPublisher:
             return False
         return True
 
-    def note_postponed(self, envelope: Envelope, seconds: int) -> None:
+    def record_postponed(self, envelope: Envelope, seconds: int) -> None:
         """Notes where an unclaimed message waits, so that it is not listed as possibly lost."""
         queues = work_queue(*envelope.queue), delay_queue(envelope.notification.priority, seconds)
         if (now := time.monotonic()) >= self._next_notes.get(queues, 0.0):
-            self._next_notes[queues] = now + _NOTE_EVERY
+            self._next_notes[queues] = now + _RECORD_EVERY
             with suppress(Unavailable):
-                self._ledger.note_postponed(*queues, seconds)
+                self._ledger.record_postponed(*queues, seconds)
 
-    def note_wait(self, envelope: Envelope, seconds: int = 0) -> None:
+    def record_wait(self, envelope: Envelope, seconds: int = 0) -> None:
         """Lets a search find a message that waits before its first attempt. Never raises.
 
         While a queue has no room for more notes, Redis is asked only every few seconds.
@@ -141,8 +141,8 @@ class StepPublisher:
             return
         if (now := time.monotonic()) >= self._full_until.get(envelope.queue, 0.0):
             with suppress(Unavailable):
-                if not self._ledger.throttled.note_wait(envelope, self._now(), seconds):
-                    self._full_until[envelope.queue] = now + _NOTE_EVERY
+                if not self._ledger.throttled.record_wait(envelope, self._now(), seconds):
+                    self._full_until[envelope.queue] = now + _RECORD_EVERY
 
     def dead_letter(
         self, envelope: Envelope, reason: str, detail: str, attempts: Sequence[dict[str, Any]]

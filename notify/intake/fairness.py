@@ -121,7 +121,7 @@ class Fairness:
     def admit_audience(self, sender: str, route: QueueRoute, size: int) -> bool:
         """Returns whether a broadcast's runs stay in the normal queues. If not, all of them move.
 
-        Runs that stay count as waiting at least until the caller calls ``note_published``, because
+        Runs that stay count as waiting at least until the caller calls ``mark_counted``, because
         a worker begins many broadcasts at once. Both calls block.
         """
         backlog = self._backlog(route)
@@ -136,13 +136,13 @@ class Fairness:
             backlog.unpublished += size
             return True
 
-    def note_published(self, route: QueueRoute, size: int) -> None:
+    def mark_counted(self, route: QueueRoute, size: int) -> None:
         """Notes that RabbitMQ now counts the runs that ``admit_audience`` has let stay."""
         backlog = self._backlog(route)
         with backlog.lock:
             backlog.unpublished -= size
 
-    def note_bulk_runs(self, sender: str, route: QueueRoute, count: int) -> None:
+    def record_bulk_runs(self, sender: str, route: QueueRoute, count: int) -> None:
         """Counts runs that a broadcast is about to put into the bulk queues. This call blocks.
 
         Otherwise they would pass for another sender's backlog, and keep this sender's next burst in
@@ -153,7 +153,7 @@ class Fairness:
             self._measure(route, backlog)
             backlog.bulk += count
             waiting = backlog.bulk * channels
-        self._stores.admissions.note_in_bulk(sender, count * channels, waiting=waiting)
+        self._stores.admissions.record_in_bulk(sender, count * channels, waiting=waiting)
 
     def _backlog(self, route: QueueRoute) -> _Backlog:
         return self._backlogs.get(route) or self._backlogs.setdefault(route, _Backlog())
@@ -174,7 +174,7 @@ class Fairness:
         staying = self._room(sender, count, route, backlog)
         if staying < count:
             backlog.bulk += count - staying
-            self._stores.admissions.note_moved(sender, count - staying, waiting=backlog.bulk)
+            self._stores.admissions.record_moved(sender, count - staying, waiting=backlog.bulk)
         backlog.add(sender, staying)
         return staying
 

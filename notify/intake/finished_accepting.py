@@ -55,7 +55,7 @@ def accept_finished(
     allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
     first = submissions[0]
     if email.id is None and submissions[1:] and not (key.test or first.refusal):
-        admissions.note_recipients(
+        admissions.record_recipients(
             first.id, first.admission.kept, [each.id for each in submissions[1:]]
         )
     may_be_repeat = first.use is IdUse.CONFLICT and email.id and not key.test

@@ -45,7 +45,7 @@ def accept_requests(
 
     What is not ``rate_limited`` is not moved to the bulk queues either.
     """
-    valid = note_refusals(services, key, submissions)
+    valid = record_refusals(services, key, submissions)
     publishing = partial(publish, services, key.name if rate_limited else None)
     admissions = services.stores.admissions
     return valid, accept(
@@ -53,7 +53,7 @@ def accept_requests(
     )
 
 
-def note_refusals(
+def record_refusals(
     services: IntakeServices, key: ApiKey, submissions: Sequence[Submission]
 ) -> list[Submission]:
     """Makes the key's checks that need a server, and returns the checked submissions."""

@@ -13,7 +13,7 @@ from notify.stores.limits import Limits, ProviderRef, ProviderState
 from notify.stores.limits.provider_health import ProviderCondition, conditions_of, describe_streak
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
 
-REFUSING_NOTE: Final = "only new urgent notifications are still tried"
+REFUSING_REMARK: Final = "only new urgent notifications are still tried"
 _STREAKS_SHOWN: Final = 3
 
 
@@ -74,7 +74,7 @@ def find_provider(settings: Settings, name: str, channel: str | None) -> tuple[s
     return found[0]
 
 
-def streak_notes(condition: ProviderCondition) -> list[str]:
+def describe_streaks(condition: ProviderCondition) -> list[str]:
     """Describes a provider's widest streaks, and says how many others there are."""
     notes = [*map(describe_streak, condition.streaks[:_STREAKS_SHOWN])]
     more = len(condition.streaks) - len(notes)
@@ -98,8 +98,8 @@ def _health_row(
     if is_open:
         notes.append(f"down since {opened_at} UTC, tried in {state.retry_in:.0f} s")
     if state.refusing:
-        notes.append(REFUSING_NOTE)
-    notes += streak_notes(condition)
+        notes.append(REFUSING_REMARK)
+    notes += describe_streaks(condition)
     if provider.is_dedicated and channel not in WITHOUT_PURPOSES:
         notes.append(describe_lists(provider))
     if state.slowed:

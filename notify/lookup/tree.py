@@ -32,7 +32,7 @@ class Relative:
     details: Details
     state: State | None
     result: Result | None = None
-    note: str = ""
+    remark: str = ""
     person: str | None = None
     id_is_taken: bool = False
     children: tuple["Relative", ...] = ()
@@ -73,7 +73,7 @@ def _of_story(story: Story) -> Relative:
             kind=Kind.MESSAGE,
             details=Details(channel=each.channel),
             state=State.SKIPPED,
-            note=each.why,
+            remark=each.why,
         )
         for each in story.passed
         if each.channel not in of_digests
@@ -84,14 +84,14 @@ def _of_story(story: Story) -> Relative:
         details=story.details,
         state=story.state,
         result=story.result,
-        note=_note(story),
+        remark=_remark(story),
         person=story.person_key,
         id_is_taken=story.id_is_taken,
         children=_worst_first([*map(_of_story, (*story.messages, *story.digests)), *skipped]),
     )
 
 
-def _note(story: Story) -> str:
+def _remark(story: Story) -> str:
     if story.lacks_item:
         return "it went on without this item"
     if not story.state:
@@ -101,7 +101,7 @@ def _note(story: Story) -> str:
 
 def _with_items(node: Relative, digest: Story) -> Relative:
     items = [
-        Relative(id=each.id, kind=Kind.RUN, details=Details(), state=None, note=each.text)
+        Relative(id=each.id, kind=Kind.RUN, details=Details(), state=None, remark=each.text)
         for each in digest.run
         if each.kind == ITEM
     ]

@@ -29,7 +29,7 @@ _CAUSES: Final = {
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class UsageNote:
+class UsageCaveat:
     """A reason why a month's figures may be too low."""
 
     cause: str
@@ -81,7 +81,7 @@ def usage_report(
     stores: Stores, month: Month, per: Sequence[Dimension], now: datetime
 ) -> dict[str, Any]:
     """The JSON of the command and of the API. Raises ``StoreUnavailable``."""
-    notes = [*map(asdict, usage_notes(stores, month, now))]
+    notes = [*map(asdict, usage_caveats(stores, month, now))]
     return {"month": str(month), "rows": [*usage_rows(stores, month, per)], "notes": notes}
 
 
@@ -92,7 +92,7 @@ def csv_rows(stores: Stores, month: Month, per: Sequence[Dimension]) -> Iterator
         yield ["" if value is None else id_cell(str(value)) for value in row.values()]
 
 
-def usage_notes(stores: Stores, month: Month, now: datetime) -> list[UsageNote]:
+def usage_caveats(stores: Stores, month: Month, now: datetime) -> list[UsageCaveat]:
     """Says why the month's figures may be too low. Raises ``StoreUnavailable``."""
     with stores.database.reading() as connection:
         gaps = read_gaps(connection, month.start, month.end)
@@ -113,4 +113,4 @@ def usage_notes(stores: Stores, month: Month, now: datetime) -> list[UsageNote]:
             f"The number of segments was not recorded for {estimated:,} of the messages."
             " Each counts as one segment."
         )
-    return [UsageNote(cause=cause, text=text) for cause, text in texts.items()]
+    return [UsageCaveat(cause=cause, text=text) for cause, text in texts.items()]

@@ -190,7 +190,7 @@ def write_copy(
                 count += 1
     except OSError as error:
         raise InvalidInput(f"{path}: cannot be written: {error.strerror}") from error
-    note_copy(schedules, path, stamp)
+    record_copy(schedules, path, stamp)
     return count, unreadable
 
 
@@ -256,7 +256,7 @@ def restore(schedules: Schedules, planned: Restoration) -> list[str]:
         with suppress(OSError), own.open("rb") as file:
             paths += [own] if _stamp_in(file.readline()) == planned.stamp else []
         for each in paths:
-            note_copy(schedules, each, planned.stamp)
+            record_copy(schedules, each, planned.stamp)
     return [name for name, done in zip(planned.entries.names, written, strict=True) if not done]
 
 
@@ -286,7 +286,7 @@ def lacking(
     return _newer(schedules, rows, on_damage, with_edits=_is_ahead(schedules, stamp))
 
 
-def note_copy(schedules: Schedules, path: Path, stamp: str) -> None:
+def record_copy(schedules: Schedules, path: Path, stamp: str) -> None:
     """Notes that Redis has lost nothing of this copy."""
     key, own = _stamps_key(schedules), _stamp_field(path)
     with translated(schedules.redis):

@@ -218,7 +218,7 @@ def preview(schedule: Schedule, after: datetime, count: int) -> Iterator[Preview
     while planned is not None and count > 0:
         blackout = schedule.blackout(planned)
         due = None if blackout else schedule.due(planned)
-        note = "; ".join(_notes(schedule, before, planned, due))
+        note = "; ".join(_remarks(schedule, before, planned, due))
         yield PreviewLine(planned=planned, due=due, note=note)
         before, count = planned, count - 1
         planned = schedule.rule_after(blackout[1] - TICK if blackout else planned)
@@ -227,13 +227,15 @@ def preview(schedule: Schedule, after: datetime, count: int) -> Iterator[Preview
 def preview_from(schedule: Schedule, position: Position, count: int) -> list[PreviewLine]:
     """Like ``preview``, from a schedule's position on."""
     lines = [
-        PreviewLine(planned=at, due=due, note="; ".join(_notes(schedule, at, at, schedule.due(at))))
+        PreviewLine(
+            planned=at, due=due, note="; ".join(_remarks(schedule, at, at, schedule.due(at)))
+        )
         for at, due in sorted(position.pending(schedule).items())[:count]
     ]
     return [*lines, *preview(schedule, position.planned_until(schedule), count - len(lines))]
 
 
-def _notes(
+def _remarks(
     schedule: Schedule, before: datetime, planned: datetime, due: datetime | None
 ) -> Iterator[str]:
     local = planned.astimezone(schedule.tz)

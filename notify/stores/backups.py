@@ -13,11 +13,11 @@ class BackupTime:
         self._redis = redis
         self._key = f"{prefix}:backed-up"
 
-    def note_attempt(self) -> None:
+    def record_attempt(self) -> None:
         """Starts the clock at the first attempt, so that backups that never succeed are noticed."""
         self._redis.execute(Command[Any]("SET", self._key, int(time.time()), "NX"))
 
-    def note_success(self) -> None:
+    def record_success(self) -> None:
         self._redis.execute(Command[Any]("SET", self._key, int(time.time())))
 
     def forget(self) -> None:

@@ -7,7 +7,7 @@ from notify.stores.inbox_deletions import deletion_kept
 from notify.stores.stores import Stores
 
 
-def note_deletion(stores: Stores, person_key: str, ids: Collection[str]) -> None:
+def record_deletion(stores: Stores, person_key: str, ids: Collection[str]) -> None:
     """Comes before the deletion: the archiver looks for it again after it has stored an item."""
     keep, retention = deletion_kept(stores.settings), stores.settings.retention(INBOX_CHANNEL)
     # The first note holds even if the archive does not answer.

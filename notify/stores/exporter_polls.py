@@ -15,7 +15,7 @@ class ExporterPolls:
         self._redis = redis
         self._key = f"{prefix}:exporter-polled"
 
-    def note(self) -> None:
+    def record(self) -> None:
         self._redis.execute(Command[Any]("SET", self._key, 1, "EX", _KEPT))
 
     def silence(self) -> int | None:

@@ -56,9 +56,9 @@ class LoadedProviders:
         prefix = stores.settings.redis.prefix
         self._notes = ProcessNotes(stores.redis, prefix=prefix, name="loaded-providers")
 
-    def note(self, worker: str, loaded: Fingerprints) -> None:
+    def record(self, worker: str, loaded: Fingerprints) -> None:
         with suppress(Unavailable):
-            self._notes.note(worker, json.dumps(loaded))
+            self._notes.record(worker, json.dumps(loaded))
 
     def forget(self, worker: str) -> None:
         with suppress(Unavailable):

@@ -15,7 +15,7 @@ from notify.stores.redis_check import check_redis
 from notify.stores.stores import Stores
 
 _RECOVER: Final = "run: notify recover"
-_UNNOTED: Final = (
+_UNRECORDED: Final = (
     "Redis does not answer, so the new queues could not be noted."
     f" If they replace lost ones, start Redis and {_RECOVER}"
 )
@@ -50,21 +50,21 @@ def declare_all(settings: Settings) -> str | None:
             api.set_policy(policy)
         try:
             now = stores.ledger.now()
-            missing, lost = _note_missing(names, api, stores)
+            missing, lost = _record_missing(names, api, stores)
         except LedgerUnavailable:
             missing = names - api.queues().keys()
             declare(settings.broker, with_identities(plan, missing, site_now()))
-            return _UNNOTED if missing else None
+            return _UNRECORDED if missing else None
         with suppress(LedgerUnavailable):
             stores.ledger.mark()
         declare(settings.broker, with_identities(plan, missing, now))
         with suppress(LedgerUnavailable):
             lost.update(adopt_identities(read_identities(api), stores.queue_losses))
-            stores.queue_losses.note_declared(names)
+            stores.queue_losses.record_declared(names)
     return f"{len(lost)} queues were missing, with their messages; {_RECOVER}" if lost else None
 
 
-def _note_missing(names: set[str], api: Management, stores: Stores) -> tuple[set[str], set[str]]:
+def _record_missing(names: set[str], api: Management, stores: Stores) -> tuple[set[str], set[str]]:
     """Notes which queues have existed and are gone, before declaring them hides that.
 
     Returns all missing queues, and those among them.
@@ -77,7 +77,7 @@ def _note_missing(names: set[str], api: Management, stores: Stores) -> tuple[set
     if not declared and missing == names and stores.ledger.has_entries():
         lost = missing
     if lost:
-        stores.queue_losses.note_lost(lost)
+        stores.queue_losses.mark_lost(lost)
     return missing, lost
 
 

@@ -58,7 +58,7 @@ class TemplateVersions:
         self._redis.execute(versions)
         return versions.reply
 
-    def note_file(self, file_hash: str, version: str) -> None:
+    def record_file(self, file_hash: str, version: str) -> None:
         """Notes that a batch of this file has begun with this version."""
         key = self._file_key(file_hash)
         commands = Command[int]("SADD", key, version), Command[int]("EXPIRE", key, _KEPT)

@@ -40,7 +40,7 @@ def when_available(attempt: Callable[[], _T], *, declares: bool = False) -> _T:
                 log.info("servers are available", extra=event())
             return result
         log.warning("waiting for a server", extra=recurring(problem=problem))
-        VITALS.note_not_ready(f"waiting: {problem}")
+        VITALS.mark_not_ready(f"waiting: {problem}")
         tell_status(f"waiting: {problem}")
         time.sleep(_PAUSE)
 

@@ -87,13 +87,13 @@ class InboxStream:
         self._streams.forget(self)
 
     def wake(self, after: float = 0.0) -> None:
-        self._loop.call_soon_threadsafe(self._note_change, after)
+        self._loop.call_soon_threadsafe(self._mark_changed, after)
 
     def end(self, reconnect_after: float = 0.0) -> None:
         self._ended = b"retry: %d\n\n" % ((_RECONNECT_AFTER + reconnect_after) * 1000)
         self._loop.call_soon_threadsafe(self._write)
 
-    def _note_change(self, after: float) -> None:
+    def _mark_changed(self, after: float) -> None:
         self._changed = True
         due = max(self._loop.time() + after, self._quiet_until)
         if self._send and self._timer and due < self._timer.when():
@@ -128,7 +128,7 @@ class InboxStream:
     def _written(self, _: object) -> None:
         self._writing = None
         if self._changed:
-            self._note_change(0.0)
+            self._mark_changed(0.0)
 
 
 class InboxStreams:

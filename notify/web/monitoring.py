@@ -42,13 +42,13 @@ class RequestMonitor:
             return
         began, status, failure = time.perf_counter(), 500, None
 
-        async def note_status(message: Message) -> None:
+        async def remember_status(message: Message) -> None:
             nonlocal status
             status = message.get("status", status)
             await send(message)
 
         try:
-            await self._app(scope, receive, note_status)
+            await self._app(scope, receive, remember_status)
         except ClientDisconnect:
             status = _CLIENT_LEFT
         except Exception as error:

@@ -29,7 +29,7 @@ from notify.stores import Stores
 from notify.stores.broker import Publisher
 from notify.stores.clock import following_clock
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
-from notify.stores.redis.process_notes import NOTE_EVERY
+from notify.stores.redis.process_notes import RENEW_NOTE_EVERY
 from notify.worker.restore import start_watching
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ class PipelineFactory:
         settings, notes = self._stores.settings, LoadedProviders(self._stores)
         loaded = fingerprints({each.name: settings.channel(each.name) for each in self._pipelines})
         self._worker = name = f"{worker} on {socket.gethostname()}"
-        self.repeat("providers' note", lambda: notes.note(name, loaded), NOTE_EVERY)
+        self.repeat("providers' note", lambda: notes.record(name, loaded), RENEW_NOTE_EVERY)
 
     def pipelines(
         self, name: str, concurrency: int = 1, *, is_bulk: bool = False

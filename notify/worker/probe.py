@@ -50,9 +50,9 @@ class Probe:
 
     def on_return(self, message: Any) -> None:
         """Passes the probe through the event loop, which proves that deliveries can run too."""
-        self.consumer.pool.loop.call_soon(self._note_return)
+        self.consumer.pool.loop.call_soon(self._record_return)
 
-    def _note_return(self) -> None:
+    def _record_return(self) -> None:
         self.returned = time.monotonic()
 
 

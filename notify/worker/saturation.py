@@ -47,4 +47,4 @@ class SaturationWatch:
                 (ready,) = queue.pipeline.stores.queue_depths.ready([queue.name])
                 if ready > queue.concurrency:
                     with suppress(LedgerUnavailable):
-                        queue.pipeline.ledger.note_saturation(queue.name, queue.concurrency)
+                        queue.pipeline.ledger.record_saturation(queue.name, queue.concurrency)

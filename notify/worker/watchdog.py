@@ -78,7 +78,7 @@ class Activity:
     broker_error: str = ""
     """What is wrong with RabbitMQ."""
     stopping: bool = False
-    note: str = ""
+    remark: str = ""
     """Anything else that an operator should know."""
 
 
@@ -105,7 +105,7 @@ class StatusLine:
         if kind != self._waits_for:
             self._waits_for, self._began = kind, self._now()
         beginning = f"{kind} {since(self._began)}" if kind else "consuming"
-        return "; ".join(part for part in (beginning, reason, sends, activity.note) if part)
+        return "; ".join(part for part in (beginning, reason, sends, activity.remark) if part)
 
 
 class Watchdog:
@@ -131,7 +131,7 @@ class Watchdog:
         self._cut_connection = ""
         self._status = StatusLine()
         self._stop_announced = False
-        self._note = ""
+        self._remark = ""
         self._excused_at = clock()
         # For each queue: its count of taken messages, and when it last had no reason to take more.
         self._progress = {queue.name: (-1, clock()) for queue in queues}
@@ -151,7 +151,7 @@ class Watchdog:
             liveness = self.check()
             if reason := fault(liveness):
                 self._exit(reason)
-            VITALS.note_round()
+            VITALS.record_round()
             line = self._status.line(self._activity())
             if self._stopping.is_set():
                 (tell_status if self._stop_announced else tell_stopping)(line)
@@ -173,9 +173,9 @@ class Watchdog:
             return f"paused: {activity.paused}"
         return activity.broker_error or ("" if self._probe.queue else "connecting to RabbitMQ")
 
-    def resume(self, note: str) -> None:
-        """Tells systemd that a reload is over; ``note`` stays in the status."""
-        self._note = note
+    def resume(self, remark: str) -> None:
+        """Tells systemd that a reload is over; ``remark`` stays in the status."""
+        self._remark = remark
         self.tell_ready()
 
     def check(self) -> Liveness:
@@ -247,7 +247,9 @@ class Watchdog:
             paused=reasons if everything else "",
             broker_error=self._broker_error,
             stopping=self._stopping.is_set(),
-            note="; ".join(part for part in ("" if everything else reasons, self._note) if part),
+            remark="; ".join(
+                part for part in ("" if everything else reasons, self._remark) if part
+            ),
         )
 
     def _exit(self, reason: str) -> None:
@@ -255,7 +257,7 @@ class Watchdog:
         channels = ", ".join(dict.fromkeys(queue.channel for queue in self._queues))
         log.critical("leaving", extra=event(channel=channels, why=reason))
         self.gave_up = True
-        VITALS.note_fault(reason)
+        VITALS.record_fault(reason)
         self._stopping.set()
         os.kill(os.getpid(), signal.SIGTERM)
         give_up = self._clock() + _DRAIN_TIMEOUT

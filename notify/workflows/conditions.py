@@ -59,7 +59,7 @@ def decide_step(evaluation: Evaluation, number: int, renderer: Renderer) -> None
         evaluation.answers[_step_key(step)] = renderer.holds(evaluation, step)
     except ConditionError as error:
         evaluation.condition_errors[number] = error.problem
-        evaluation.note(_step_event(number, step, error.problem, Cause.CONDITION_ERROR))
+        evaluation.record(_step_event(number, step, error.problem, Cause.CONDITION_ERROR))
 
 
 def step_taken(number: int, step: Step) -> HistoryEvent:

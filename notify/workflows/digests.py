@@ -89,7 +89,7 @@ class Digests:
         if run.kind is Kind.DIGEST:
             return self._close(evaluation, retention)
         if evaluation.state.digest:
-            evaluation.note(*digest_choice(evaluation))
+            evaluation.record(*digest_choice(evaluation))
         if run.is_urgent or evaluation.state.current or evaluation.state.digest == NO_DIGEST:
             return None
         if not rules and not joined_a_digest(evaluation.history):
@@ -103,7 +103,7 @@ class Digests:
                 if evaluation.restoring:
                     return Waiting(evaluation.now)
                 rule = choose_digest(evaluation, self._renderer, self._ledger.runs, retention)
-                evaluation.note(*digest_choice(evaluation))
+                evaluation.record(*digest_choice(evaluation))
             if rule is None:
                 return None
             membership = self._join(evaluation, rule, retention)
@@ -206,7 +206,7 @@ class Digests:
             self._store.mark_read([item.id])
         due = _local_time(digest, evaluation.zone)
         detail = f"joined a digest that is due at {due}"
-        evaluation.note(HistoryEvent(HistoryKind.DIGEST, detail, digest.id))
+        evaluation.record(HistoryEvent(HistoryKind.DIGEST, detail, digest.id))
         if waiting := _until_settled(membership.joined_at, digest, evaluation.now):
             return waiting
         self._publish_once(digest, evaluation.envelope)
@@ -231,14 +231,14 @@ class Digests:
         if digest is not None and digest.closed_at is None:
             if now < digest.due:
                 detail = f"collecting items until {_local_time(digest, zone)}"
-                evaluation.note(
+                evaluation.record(
                     HistoryEvent(
                         HistoryKind.DEFERRED, detail, digest.due.isoformat(), Cause.COLLECTING
                     )
                 )
                 return Waiting(digest.due)
             if period := quiet_period(evaluation.quiet, zone, now):
-                evaluation.note(deferral(period[1], zone, now))
+                evaluation.record(deferral(period[1], zone, now))
                 return Waiting(period[1])
             digest = self._store.close(run.id, retention=retention)
         if digest is None or digest.closed_at is None:
@@ -252,7 +252,7 @@ class Digests:
             moved = ",".join(sorted({id for page in self._store.members(part.id) for id in page}))
             detail = "some items need another version of the template, and have their own digest"
             detail += f": {part.id}"
-            evaluation.note(
+            evaluation.record(
                 HistoryEvent(HistoryKind.NOTE, detail, moved, Cause.SPLIT, part=part.id)
             )
         envelope = evaluation.envelope
@@ -271,7 +271,7 @@ class Digests:
             return Skipped(Reason.CANCELLED, "all its items were cancelled")
         left_out = _leave_out(evaluation, digest, unwanted)
         if evaluation.emptied and not has_begun:
-            evaluation.note(*left_out_notes(unwanted))
+            evaluation.record(*left_out_notes(unwanted))
             return Skipped(evaluation.emptied, emptied_text(evaluation.emptied))
         items = self._store.contents(digest.id, without=left_out)
         if not items:
@@ -282,7 +282,7 @@ class Digests:
             return Waiting(evaluation.now + SETTLED)
         plural = "" if digest.count == 1 else "s"
         detail = f"closed with {digest.count} item{plural}"
-        evaluation.note(HistoryEvent(HistoryKind.NOTE, detail, cause=Cause.CLOSED))
+        evaluation.record(HistoryEvent(HistoryKind.NOTE, detail, cause=Cause.CLOSED))
         evaluation.show(items, digest.count - len(left_out))
         return None
 

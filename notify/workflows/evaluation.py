@@ -68,11 +68,11 @@ class Evaluation:
     """Why conditions have no answer, by the step's index. The next evaluation tries them again."""
     restoring: bool = False
     """Whether Redis may lack properties for now, so that conditions have to wait."""
-    _noted: set[tuple[str, ...]] = field(init=False, repr=False)
+    _recorded: set[tuple[str, ...]] = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
         own = (each for each in self.history if each.get("generation") == self.envelope.generation)
-        self._noted = {read_event(each).identity for each in own}
+        self._recorded = {read_event(each).identity for each in own}
 
     @property
     def run(self) -> Notification:
@@ -117,12 +117,12 @@ class Evaluation:
         self.has_secret_item = any(each.is_secret for each in items)
         self.digest = DigestContent(items=[each.variables for each in items], count=count)
 
-    def note(self, *events: HistoryEvent) -> None:
+    def record(self, *events: HistoryEvent) -> None:
         """Adds events to the history, except those that this generation of the run has already."""
         for event in events:
-            if not self.has_noted(event):
-                self._noted.add(event.identity)
+            if not self.has_recorded(event):
+                self._recorded.add(event.identity)
                 self.events.append(event_entry(event, self.envelope, self.now))
 
-    def has_noted(self, event: HistoryEvent) -> bool:
-        return event.identity in self._noted
+    def has_recorded(self, event: HistoryEvent) -> bool:
+        return event.identity in self._recorded

@@ -145,7 +145,7 @@ class FanOut:
         with self._asking_fairness(parent, route, progress.audience if may_move else 0) as moves:
             envelope = envelope.evolve(moved=envelope.moved or moves)
             if builders and (envelope.moved or priority == "bulk"):
-                self._note_bulk_page(parent, route, len(builders))
+                self._record_bulk_page(parent, route, len(builders))
             self._publish(envelope, builders, priority, replace(via, progress=None), now)
         progress = replace(
             progress,
@@ -201,14 +201,14 @@ class FanOut:
             try:
                 yield False
             finally:
-                in_thread(self._fairness.note_published, route, size)
+                in_thread(self._fairness.mark_counted, route, size)
         else:
-            self._stores.admissions.note_any_moved()
+            self._stores.admissions.record_any_moved()
             yield True
 
-    def _note_bulk_page(self, parent: Notification, route: QueueRoute, count: int) -> None:
+    def _record_bulk_page(self, parent: Notification, route: QueueRoute, count: int) -> None:
         if self._stores.settings.api.fairness:
-            in_thread(self._fairness.note_bulk_runs, _sender(parent), route, count)
+            in_thread(self._fairness.record_bulk_runs, _sender(parent), route, count)
 
     def _pause(
         self, parent: Notification, audience: FanOutAudience, channels: Sequence[str], now: datetime

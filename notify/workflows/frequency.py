@@ -136,5 +136,5 @@ def _skip(evaluation: Evaluation, rule: AtMost, rivals: Mapping[str, Place]) -> 
     name = f"the run {id}" if is_shown else "a run from elsewhere"
     detail = f"{name} {'came first' if rivals[id].stage is Stage.DONE else 'waits to be sent'}"
     code = id if is_shown else ""
-    evaluation.note(HistoryEvent(HistoryKind.NOTE, detail, code, Cause.TOO_FREQUENT))
+    evaluation.record(HistoryEvent(HistoryKind.NOTE, detail, code, Cause.TOO_FREQUENT))
     return Skipped(Reason.TOO_FREQUENT, f"the workflow sends at most {rule}")

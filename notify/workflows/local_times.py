@@ -16,7 +16,7 @@ def until_local_time(evaluation: Evaluation) -> Waiting | None:
     if due <= evaluation.now:
         return None
     shown = f"{due.astimezone(evaluation.zone):%Y-%m-%d %H:%M} {evaluation.zone}"
-    evaluation.note(
+    evaluation.record(
         HistoryEvent(
             HistoryKind.DEFERRED, f"planned for {shown}", due.isoformat(), Cause.LOCAL_TIME
         )

@@ -226,7 +226,7 @@ class Router:
             return Waiting(evaluation.now), ()
         return outcome, events
 
-    def unnoted_messages(self, envelope: Envelope, reads: Reads) -> list[HistoryEntry]:
+    def unrecorded_messages(self, envelope: Envelope, reads: Reads) -> list[HistoryEntry]:
         """Returns events for the messages that an interrupted evaluation is known to have made.
 
         A run that ends without another evaluation needs them, or would seem to have sent nothing.
@@ -393,7 +393,7 @@ class Router:
             passed = [*passed_over(ALWAYS, channels, reach)]
             step = _new_step(evaluation, ALWAYS, channels, reach, passed)
             if not step.messages or evaluation.run.expired(evaluation.now):
-                evaluation.note(*step.history)
+                evaluation.record(*step.history)
                 return
             if built := self._try_to_build(evaluation, step):
                 self._fix(evaluation, always=step)
@@ -411,7 +411,7 @@ class Router:
             is_read = evaluation.emptied is Reason.ALREADY_READ
             cause = Cause.ALL_READ if is_read else Cause.ALL_UNWANTED
             detail = f"no further step: {emptied_text(evaluation.emptied)}"
-            evaluation.note(HistoryEvent(HistoryKind.NOTE, detail, cause=cause))
+            evaluation.record(HistoryEvent(HistoryKind.NOTE, detail, cause=cause))
             return Routed()
         has_conditions = bool(evaluation.workflow.conditional)
         while True:
@@ -438,7 +438,7 @@ class Router:
                 reach |= exclusions(evaluation)
                 continue
             if not isinstance(action, Send):
-                evaluation.note(*events)
+                evaluation.record(*events)
                 return action
             if not evaluation.state.steps and (
                 held := until_its_turn(evaluation, self._stores, for_always=False)
@@ -557,8 +557,8 @@ class Router:
         """Publishes a fixed step's messages, unless the history has them."""
         events = _message_events(step)
         if not events:  # the step only waits
-            evaluation.note(*step.history)
-        if all(map(evaluation.has_noted, events)):
+            evaluation.record(*step.history)
+        if all(map(evaluation.has_recorded, events)):
             return
         messages = built or self._build(evaluation, step)
         if evaluation.envelope.generation > 1:
@@ -572,9 +572,9 @@ class Router:
         self._publish(messages, evaluation.envelope.moved)
         language = f", in {step.language}" if step.language else ""
         started = f"workflow {evaluation.template.name}{language}"
-        evaluation.note(HistoryEvent(HistoryKind.STARTED, started, step.language or ""))
-        evaluation.note(*step.history, *events)
-        evaluation.note(*filter(None, map(evaluation.unfit_texts.get, step.messages)))
+        evaluation.record(HistoryEvent(HistoryKind.STARTED, started, step.language or ""))
+        evaluation.record(*step.history, *events)
+        evaluation.record(*filter(None, map(evaluation.unfit_texts.get, step.messages)))
 
     def _publish(self, notifications: Iterable[Notification], moved: bool = False) -> None:
         """Publishes notifications to their work queues, and waits for RabbitMQ's confirms."""

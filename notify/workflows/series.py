@@ -46,8 +46,8 @@ def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) 
         if has_begun is False and not _is_stopped(plan, step, evaluation, stores):
             detail = f"waiting for the sequence's earlier step {step.name}"
             event = HistoryEvent(HistoryKind.DEFERRED, detail, step.name, Cause.EARLIER_STEP)
-            evaluation.note(event)
-            waited = (now - _first_noted(event, evaluation)).total_seconds()
+            evaluation.record(event)
+            waited = (now - _first_recorded(event, evaluation)).total_seconds()
             return Waiting(latest, min(waited / 4, _LONGEST_PAUSE))
     return None
 
@@ -108,6 +108,6 @@ def _is_unfinished(record: LedgerEntry) -> bool:
     return record.progress.state in _UNFINISHED
 
 
-def _first_noted(event: HistoryEvent, evaluation: Evaluation) -> datetime:
+def _first_recorded(event: HistoryEvent, evaluation: Evaluation) -> datetime:
     noted = (each for each in evaluation.history if read_event(each).identity == event.identity)
     return next((read_time(each.get("at")) for each in noted), None) or evaluation.now

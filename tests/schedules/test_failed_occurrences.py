@@ -491,7 +491,7 @@ def test_one_that_a_dying_beat_has_published_is_not_reported(late):
 @pytest.mark.parametrize("kind", KINDS)
 def test_one_that_no_store_covers_is_unknown(late, kind):
     id = late.store(kind)
-    late.schedules.note_uncovered(datetime.now(UTC))
+    late.schedules.record_uncovered(datetime.now(UTC))
     late.run()
     assert late.status(id, "state") == ["unknown"]
     assert "--unknown" in late.fire().stderr and not late.arrived
@@ -520,7 +520,7 @@ def test_a_late_beat_is_late_for_each_subscriber_separately(late, is_covered, re
     )
     late.site.people.set_preferences(people["out"].id, {"news": {"*": False}})
     if not is_covered:
-        late.schedules.note_uncovered(datetime.now(UTC))
+        late.schedules.record_uncovered(datetime.now(UTC))
     late.run()
     runs = [run_id(late.id, person_key(each.id)) for each in people.values()]
     results = [late.status(each, "result")[0] for each in runs]

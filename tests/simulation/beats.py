@@ -48,7 +48,7 @@ class Arrivals:
     """Takes the place of the ``Model``, and only notes when each occurrence has arrived."""
 
     asked_to_withdraw = second_tries = frozenset()
-    tick = note_published = _ignore
+    tick = mark_counted = _ignore
 
     def __init__(self, world):
         self._world, self.targets = world, {}

@@ -57,7 +57,7 @@ class History:
         self.model, self.log, self.begun = model or Model(), [], datetime.now(UTC)
         self.troubled = []
         """What has had to wait or has failed, and is therefore worth cancelling."""
-        self.queues.on_publish = self.model.note_published
+        self.queues.on_publish = self.model.mark_counted
         self.topics, self.tenants, self.endpoints = (
             each.on(notify.stores, by="test") for each in (Topics, Tenants, Endpoints)
         )

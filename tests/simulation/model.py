@@ -114,7 +114,7 @@ class Model:
         if not holds:
             self.problems.append(f"{problem}: {id}")
 
-    def note_published(self, notification, rendered_at=None):
+    def mark_counted(self, notification, rendered_at=None):
         if "replay" in notification.labels:
             self.replayed.add(notification.id)
         if notification.kind not in (Kind.PLAIN, Kind.CALLBACK) or notification.id in self.requests:

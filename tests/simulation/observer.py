@@ -170,7 +170,7 @@ class Observer:
         for delivery in self._under_way:
             self._note_obstacles(delivery)
 
-    def note_published(self, queued):
+    def mark_counted(self, queued):
         """Keeps the first envelope of each id's latest generation."""
         envelope, delivery = queued.envelope, self._delivery
         id, queued.source = envelope.notification.id, delivery
@@ -189,7 +189,7 @@ class Observer:
             self.envelopes[id] = envelope
             if envelope.kind not in PARENT_KINDS:
                 self.obstacles[id].clear()
-        self._model.note_published(envelope.notification, delivery and delivery.tick)
+        self._model.mark_counted(envelope.notification, delivery and delivery.tick)
 
     def note_commands(self, commands):
         """Takes a round trip that Redis has executed, whether or not its reply arrives."""
@@ -224,7 +224,7 @@ class Observer:
     def note_absence(self, name, seconds):
         self.absences[name].append((self._world.now, self._world.now + seconds))
 
-    def note_failure(self, provider, *, trips=True):
+    def remember_failure(self, provider, *, trips=True):
         """Takes a failure that counts for the provider's streak, and perhaps for its breaker."""
         self.failing.add(provider)
         if trips:

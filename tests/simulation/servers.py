@@ -112,7 +112,7 @@ class Broker:
             return
         envelope = decode(message.headers, json.loads(message.body)[1]["notification"])
         queued = Queued(tuple(message.routing_key.split(".")[-2:]), exchange, message, envelope)
-        world.observer.note_published(queued)
+        world.observer.mark_counted(queued)
         if delay := re.fullmatch(r"notify\.delay\.\w+\.(\d+)s", exchange):
             queued.exchange = RETURN_EXCHANGE
             world.later(int(delay[1]), lambda: self.ready.append(queued))
@@ -149,7 +149,7 @@ class Gateways:
         delivery = world.observer.note_sending(provider)
         if world.is_lost(f"before {provider}") or world.now < self.down_until[provider]:
             world.note(f"{provider} cannot be reached for {notification.id}")
-            world.observer.note_failure(provider)
+            world.observer.remember_failure(provider)
             raise TemporaryFailure(Reason.CONNECTION_FAILED)
         answers = self._answers.get(recipient)
         fault, until = self._broken.get(provider, (None, 0))
@@ -159,10 +159,10 @@ class Gateways:
         world.observer.note_request(provider, recipient, notification, status)
         if world.is_lost(f"after {provider}") or is_silent:
             delivery.is_unanswered = True
-            world.observer.note_failure(provider)
+            world.observer.remember_failure(provider)
             raise UnknownOutcome(Reason.CONNECTION_LOST)
         if status in (402, 403, 500):
-            world.observer.note_failure(provider, trips=status != 403)
+            world.observer.remember_failure(provider, trips=status != 403)
         if status != 200:
             raise _REFUSALS[status]()
         return Accepted(provider=provider)

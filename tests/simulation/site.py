@@ -73,7 +73,7 @@ class Site(ExitStack):
         self._archive.backup(self._empty)
         for target, value in (self._calls() | self._threads() | self._shortcuts()).items():
             self.enter_context(patch(target, value))
-        for script in (scripts.CLAIM, scripts.NOTE_WORKER):
+        for script in (scripts.CLAIM, scripts.WRITE_WORKER_NOTE):
             self._replace_info(script)
 
     def settings_for(self, setup):

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from notify.config import AnyProvider, Settings
 from notify.config.purposes import without_standby
 from notify.core.time.times import utc
-from notify.lookup.providers import REFUSING_NOTE, pending_changes, streak_notes
+from notify.lookup.providers import REFUSING_REMARK, describe_streaks, pending_changes
 from notify.maintenance.doctor.checks import Finding, critical, note, unless_fine, warning
 from notify.stores import Stores
 from notify.stores.limits import Limits, ProviderRef, ProviderState
@@ -50,7 +50,7 @@ def check_channel(
         is_last = bool(reason) and (channel == "push" or provider.name in stranded)
         # A half-open breaker takes the next message, so only its streaks make it critical.
         is_last &= not (_awaits_message(provider, state) and has_streaks(provider))
-        if text := "; ".join(filter(None, (reason, *streak_notes(condition)))):
+        if text := "; ".join(filter(None, (reason, *describe_streaks(condition)))):
             finding = critical if is_last or condition.is_down else warning
             yield finding("providers", f"{name}: {text}")
         elif state.slowed:
@@ -80,7 +80,7 @@ def _out_of_use(provider: AnyProvider, state: ProviderState) -> str:
         trial = f"in {state.retry_in:.0f} s"
         if state.breaker != "open":
             trial = 'with the next message, or "notify providers test"'
-        cause = f"; {REFUSING_NOTE}" if state.refusing else ""
+        cause = f"; {REFUSING_REMARK}" if state.refusing else ""
         return f"breaker open{since}, is tried again {trial}{cause}"
     cap = provider.limits.daily
     if cap is not None and state.daily_used >= provider.limits.for_normal(cap):

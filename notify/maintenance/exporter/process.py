@@ -64,7 +64,7 @@ def run_exporter(settings: Settings) -> int:
             try:
                 metrics.backed_up.set(last_backup.read())
                 metrics.archive_restored.set(stores.archivers.read().is_archive_restored)
-                note_poll(polls, metrics)
+                record_poll(polls, metrics)
                 heartbeats.collect()
                 if settings.metrics.heartbeats and time.monotonic() >= next_heartbeat:
                     next_heartbeat = time.monotonic() + settings.metrics.heartbeat_every
@@ -78,10 +78,10 @@ def run_exporter(settings: Settings) -> int:
     return 0
 
 
-def note_poll(polls: ExporterPolls, metrics: ExporterMetrics) -> None:
+def record_poll(polls: ExporterPolls, metrics: ExporterMetrics) -> None:
     """The note is also a test write. A Redis at ``maxmemory`` has metrics of its own."""
     try:
-        polls.note()
+        polls.record()
     except LedgerUnavailable as error:
         metrics.redis_refuses.set(not error.out_of_memory)
     else:
@@ -253,7 +253,7 @@ class Sampler:
         if redis_up:
             # Only the console's chart has a gap if Redis is too full for this.
             with suppress(LedgerUnavailable):
-                self._ledger.note_backlog(backlog(queues), datetime.now(UTC))
+                self._ledger.record_backlog(backlog(queues), datetime.now(UTC))
         work = {work_queue(*pair): pair for pair in self._settings.queues()}
         return {work[queue.name]: queue.consumers for queue in queues if queue.name in work}
 

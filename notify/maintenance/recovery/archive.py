@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from notify.archiver.changes import note_checkpoint
+from notify.archiver.changes import record_checkpoint
 from notify.archiver.health import is_archive_restored
 from notify.archiver.withdrawals import delete_items, unrelated_ids
 from notify.core.directory.changes import ErasureNote
@@ -19,7 +19,7 @@ from notify.stores import Stores
 from notify.stores.archive import PrivacyStore
 from notify.stores.archive.inbox import ItemKey
 from notify.stores.archive.records.counter import advance_counter
-from notify.stores.archive.records.usage_gaps import note_restore
+from notify.stores.archive.records.usage_gaps import record_restore
 
 _PAGE: Final = 500
 _MENTIONED: Final = "other texts named the person: repeat notify privacy erase to remove that"
@@ -58,10 +58,10 @@ def advance_change_counter(
     if restored_at is None and not is_archive_restored(stores):
         return
     if apply:
-        note_restore(stores.database, stores.ledger.now(), restored_at)
+        record_restore(stores.database, stores.ledger.now(), restored_at)
         for count in advance_counter(stores.database, known, restored_at):
             examined(count)
-        note_checkpoint(stores.change_sync, stores.database)
+        record_checkpoint(stores.change_sync, stores.database)
     yield Repair(RepairAction.ADVANCE_COUNTER, "changed_after")
 
 

@@ -87,7 +87,9 @@ def _ended(
     why."""
     record, entry = stranded.record, stranded.entry
 
-    def noting(outcome: str, reason: Reason, detail: str, provider: str = "") -> NotificationRecord:
+    def ending_with(
+        outcome: str, reason: Reason, detail: str, provider: str = ""
+    ) -> NotificationRecord:
         last = HistoryEntry(
             generation=record.generation,
             attempt=entry.attempt + (entry.state == State.WAITING) if entry else 1,
@@ -102,7 +104,7 @@ def _ended(
 
     if erased:
         record = replace(record, state=State.SKIPPED, labels={}, attempts=(), copies=())
-        return noting("skipped", Reason.ERASED, ERASED_TEXT)
+        return ending_with("skipped", Reason.ERASED, ERASED_TEXT)
     if (
         entry and not entry.is_lost and (reason := entry.progress.reason)
     ):  # only its dead letter was lost
@@ -110,11 +112,13 @@ def _ended(
     # A claim that was given back has no lease. A parent's evaluation is safe to repeat.
     is_claimed = entry and entry.state == State.SENDING and entry.lease_until != EPOCH
     if entry and is_claimed and record.kind not in PARENT_KINDS:
-        record = noting("unknown", Reason.WORKER_DIED, f"{_GONE} during a send", entry.provider)
+        record = ending_with(
+            "unknown", Reason.WORKER_DIED, f"{_GONE} during a send", entry.provider
+        )
     elif stranded.may_be_sent or not evidence.knows_all_since(record.id, record.changed_at):
-        record = noting("unknown", Reason.LEDGER_LOST, f"{_GONE}, and Redis has lost data")
+        record = ending_with("unknown", Reason.LEDGER_LOST, f"{_GONE}, and Redis has lost data")
     else:
-        record = noting("permanent", Reason.LOST, _GONE)
+        record = ending_with("permanent", Reason.LOST, _GONE)
     if _with_state(record).state is State.UNKNOWN:  # also after an earlier unanswered attempt
         return replace(record, state=State.UNKNOWN, reason=Reason.UNKNOWN_OUTCOME)
     return _with_state(record if wanted else replace(record, reason=Reason.CANCELLED))

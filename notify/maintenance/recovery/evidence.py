@@ -174,7 +174,7 @@ def keep(evidence: LossEvidence) -> LossEvidence:
     """Begins the hold, and stores what the repairs would hide from a run after an interruption."""
     stores, ledger = evidence.stores, evidence.stores.ledger
     if evidence.replaced:
-        stores.queue_losses.note_lost_at(evidence.replaced)
+        stores.queue_losses.mark_lost_at(evidence.replaced)
         adopt_identities(evidence.identities, stores.queue_losses)
     if evidence.queues.times and evidence.identities:
         created = min(map(min, evidence.identities.values()))

@@ -58,7 +58,7 @@ class ScheduleCopy:
             return
         purged_until = self._now - timedelta(seconds=self._stores.settings.archive.keep_sent)
         if self._apply and max(made_at, schedules.uncovered_until()) < purged_until:
-            schedules.note_uncovered(purged_until)
+            schedules.record_uncovered(purged_until)
         is_behind, damaged = needs_restore(self._stores), list[str]()
         on_version = schedules.versions.keep if self._apply else None
         for entries in files.lacking(schedules, file, stamp, damaged.append, on_version):
@@ -73,7 +73,7 @@ class ScheduleCopy:
             self._examined(len(entries))
         yield from map(self._unusable, damaged)
         if self._apply:
-            files.note_copy(schedules, self._path, stamp)
+            files.record_copy(schedules, self._path, stamp)
 
 
 def _changes_redis(verdict: ScheduleVerdict) -> bool:

@@ -60,7 +60,7 @@ def reconcile_schedules(
             examined(len(page))
 
 
-def note_uncovered(evidence: LossEvidence) -> None:
+def record_uncovered(evidence: LossEvidence) -> None:
     """Makes the occurrences that the beat gives up ``unknown``, if the archive cannot tell whether
     they were sent in the time that Redis has lost."""
     settings = evidence.stores.settings
@@ -70,9 +70,9 @@ def note_uncovered(evidence: LossEvidence) -> None:
     purged_until = evidence.now - timedelta(seconds=settings.archive.keep_sent)
     with Schedules(settings) as schedules:
         if is_archive_blind:
-            schedules.note_uncovered(evidence.now)
+            schedules.record_uncovered(evidence.now)
         elif schedules.uncovered_until() < purged_until and _has_step_due(schedules, purged_until):
-            schedules.note_uncovered(purged_until)
+            schedules.record_uncovered(purged_until)
 
 
 def _has_step_due(schedules: Schedules, by: datetime) -> bool:

@@ -18,7 +18,7 @@ from notify.maintenance.recovery import descriptions
 from notify.maintenance.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores
 from notify.stores.archive.records.scanning import close_replayed_letters, latest_records
-from notify.stores.archive.records.usage_gaps import note_restore
+from notify.stores.archive.records.usage_gaps import record_restore
 from notify.stores.ledger import LedgerEntry
 
 
@@ -31,7 +31,7 @@ def copy_results(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterat
         return
     began = stores.ledger.now()
     if apply:
-        note_restore(stores.database, began)
+        record_restore(stores.database, began)
         move_waiting(stores.stream, stores.database)
     for page in latest_records(stores.database, EPOCH):
         unsent = {e.id: e for e in page if e.state in (State.WAITING, *DEAD_STATES)}

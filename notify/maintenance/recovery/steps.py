@@ -23,7 +23,11 @@ from notify.maintenance.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.maintenance.recovery.results import drop_digests, restore_results
 from notify.maintenance.recovery.revisions import revise_lost
 from notify.maintenance.recovery.schedule_copy import ScheduleCopy
-from notify.maintenance.recovery.schedules import due_schedules, note_uncovered, reconcile_schedules
+from notify.maintenance.recovery.schedules import (
+    due_schedules,
+    reconcile_schedules,
+    record_uncovered,
+)
 from notify.maintenance.recovery.stale_records import copy_results
 from notify.schedules.files import copy_path, read_head
 from notify.stores import Stores
@@ -36,7 +40,7 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
     stores = evidence.stores
     yield from revise_lost(evidence, apply=apply, examined=examined)
     if apply:
-        note_uncovered(evidence)
+        record_uncovered(evidence)
         evidence = keep(evidence)
     # A loss during this recovery needs another one.
     last_loss = stores.ledger.health().intact_since or evidence.now
@@ -69,7 +73,7 @@ def restore_redis(stores: Stores, examined: OnExamined) -> None:
     evidence = gather_of_redis(stores)
     if evidence.wait.is_marked or not evidence.wait.is_held:
         return
-    note_uncovered(evidence)
+    record_uncovered(evidence)
     evidence = keep(evidence)
     repairs = chain(
         restore_lost_changes(stores, apply=True, examined=examined),

@@ -143,7 +143,7 @@ def cancel(
         keep_scheduled=request.keep_scheduled,
     ).with_expiry(stores.settings.retentions())
     report = CancelReport(cancellation=cancellation, done=not dry_run)
-    _note_skew(time.time() + request.ahead - before.timestamp(), report)
+    _warn_of_skew(time.time() + request.ahead - before.timestamp(), report)
     if request.kind == BATCH:
         _cancel_batch(stores, report)
         return report
@@ -174,7 +174,7 @@ def cancel(
     return report
 
 
-def _note_skew(skew: float, report: CancelReport) -> None:
+def _warn_of_skew(skew: float, report: CancelReport) -> None:
     """Warns if this host's clock is notably wrong. It is ``skew`` seconds ahead of Redis's."""
     if abs(skew) > _NOTABLE_SKEW:
         report.notes.append(

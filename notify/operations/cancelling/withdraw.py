@@ -20,7 +20,7 @@ from notify.lookup.status import look_up
 from notify.operations.cancelling.family import cancel_broadcast
 from notify.schedules.store import Schedules
 from notify.stores import Stores
-from notify.stores.deleting_items import note_deletion
+from notify.stores.deleting_items import record_deletion
 from notify.stores.inbox_deletions import ANYBODY, deletion_kept
 
 _PAGES_IN_REQUEST: Final = 5
@@ -104,7 +104,7 @@ def _withdraw_runs(broadcast: str, stores: Stores, dry_run: bool) -> Withdrawal:
 
 def _withdraw_own(id: str, stores: Stores, dry_run: bool) -> Withdrawal:
     if not dry_run:
-        note_deletion(stores, ANYBODY, [id])
+        record_deletion(stores, ANYBODY, [id])
         delete_items(stores.inbox.with_ids([id]), stores)
     return Withdrawal.DELETED
 

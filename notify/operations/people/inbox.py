@@ -13,7 +13,7 @@ from notify.core.notification import ID_PATTERN
 from notify.core.workflows.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage, InboxPart
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.stores import Stores
-from notify.stores.deleting_items import note_deletion
+from notify.stores.deleting_items import record_deletion
 
 _MARKED_AT_ONCE: Final = 1000
 
@@ -59,7 +59,7 @@ class PersonInbox:
 
     def delete(self, ids: Iterable[str]) -> int:
         wanted = _possible_ids(ids)
-        note_deletion(self._stores, self._key, wanted)
+        record_deletion(self._stores, self._key, wanted)
         return self._announced(self._stores.inbox.delete(self._key, wanted)) if wanted else 0
 
     def mark_all_read(self) -> int:

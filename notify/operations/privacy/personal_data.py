@@ -422,7 +422,7 @@ class PersonalData:
         self._people.finish_erasure(person, actor)
         shredded = report.searched and self.archive.vacuum()
         if any(counts.values()) or not report.erasures:
-            self._note_erasure(person, actor, counts, [*theirs, *(others if mentions else ())])
+            self._record_erasure(person, actor, counts, [*theirs, *(others if mentions else ())])
         redis_file: str | None = "only notify privacy erase rewrites it"
         left = []
         if report.searched:
@@ -448,7 +448,7 @@ class PersonalData:
         for channel, key in self._recipients(person, self._addressed(person)):
             self._suppressions.erase_by_key(channel, key, by=actor)
 
-    def _note_erasure(
+    def _record_erasure(
         self, person: DataSubject, actor: str, counts: Mapping[str, int], mentions: Sequence[int]
     ) -> None:
         """Adds an entry for each id and address, so that any of them finds the proof."""

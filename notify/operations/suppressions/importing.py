@@ -97,7 +97,7 @@ def _import(row: ImportedSuppression, narrow: bool, edit: SuppressionEdit) -> li
     if wider and narrow:
         cause = replace(cause, since=wider[0].since)
     # A row of our own export is the cause that it was written from.
-    is_known = any(_notes(each) == _notes(cause) for each in before)
+    is_known = any(_details(each) == _details(cause) for each in before)
     if not is_known and edit.add(cause, row.recipient, row.by):
         effects.append(ImportEffect.ADDED)
         effects += [ImportEffect.LOSES_LOGIN] if row.scope == "all" and not cause.tenant else []
@@ -133,5 +133,5 @@ def _earlier_imports(
     ]
 
 
-def _notes(cause: SuppressionCause) -> tuple[str, ...]:
+def _details(cause: SuppressionCause) -> tuple[str, ...]:
     return cause.scope, cause.source, cause.reason, cause.tenant

@@ -218,11 +218,11 @@ class Endpoints(DirectoryEditor):
 
     def secret(self, tenant: str | int, id: str) -> str | None:
         """Returns an endpoint's secret, and records that in the audit log. Needs the archive."""
-        from notify.stores.archive.actions import note_action
+        from notify.stores.archive.actions import store_action
 
         stored = self.stored(tenant, id)
         subject = f"{stored.tenant} {stored.id}"
-        note_action(self._stores.database, self._by, "endpoint secret", subject, "")
+        store_action(self._stores.database, self._by, "endpoint secret", subject, "")
         return self._open(stored).secret
 
     def delete(self, tenant: str | int, id: str) -> bool:

@@ -52,7 +52,7 @@ def tell_status(status: str, *, alive: bool = False) -> None:
 
 def tell_stopping(status: str) -> None:
     """The process is about to end."""
-    VITALS.note_not_ready("stopping")
+    VITALS.mark_not_ready("stopping")
     tell_supervisor("STOPPING=1", _status(status))
 
 
@@ -91,7 +91,7 @@ class Reporter:
 
         For systemd, a process that waits is ready too. For ``GET /ready`` it must be ``working``.
         """
-        VITALS.note_not_ready("" if working else text)
+        VITALS.mark_not_ready("" if working else text)
         beginning = text == self._begins
         if text == self._last_status or (beginning and self._ready):
             return
@@ -100,7 +100,7 @@ class Reporter:
 
     def alive(self) -> None:
         """Feeds the watchdog. Only the main loop calls this, so that a stuck loop is noticed."""
-        VITALS.note_round()
+        VITALS.record_round()
         now = self._clock()
         if now - self._last_fed >= _ALIVE_EVERY:
             self._last_fed = now

@@ -23,15 +23,15 @@ class Vitals:
     def belong_to(self, process: str) -> None:
         self._patience = _PATIENCE.get(process, _USUAL_PATIENCE)
 
-    def note_round(self) -> None:
+    def record_round(self) -> None:
         """The main loop has made a round. Until the first one, the process counts as starting."""
         self._last_round = self._clock()
 
-    def note_fault(self, fault: str) -> None:
+    def record_fault(self, fault: str) -> None:
         """The process is beyond repair."""
         self._fault = fault
 
-    def note_not_ready(self, reason: str) -> None:
+    def mark_not_ready(self, reason: str) -> None:
         """An empty ``reason`` means that the process is ready."""
         self.why_not_ready = lambda: reason
 

@@ -89,7 +89,7 @@ class StoredSchedules:
             for letter, firing in zip(letters, firings, strict=True)
         ]
 
-    def note_sent(self, letters: Sequence[DeadLetter]) -> None:
+    def mark_sent(self, letters: Sequence[DeadLetter]) -> None:
         if firings := [*filter(None, map(_firing_of, letters))]:
             with Schedules(self.settings) as schedules:
                 for firing in firings:

@@ -438,12 +438,12 @@ class EntryStore:
         self._shared.execute(holder)
         return (holder.reply or "").partition(":")[0]
 
-    def note_uncovered(self, until: datetime) -> None:
+    def record_uncovered(self, until: datetime) -> None:
         """Notes that neither Redis nor the archive may know what was fired before this time."""
         self._shared.execute(Command("SET", f"{self.prefix}:uncovered", repr(until.timestamp())))
 
     def uncovered_until(self) -> datetime:
-        """Returns the time of ``note_uncovered``, or the year 1970."""
+        """Returns the time of ``record_uncovered``, or the year 1970."""
         noted = Command[str | None]("GET", f"{self.prefix}:uncovered", read_only=True)
         self._shared.execute(noted)
         return datetime.fromtimestamp(float(noted.reply or 0), UTC)

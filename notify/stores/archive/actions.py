@@ -44,7 +44,7 @@ class ActionEntry:
     detail: str
 
 
-def note_action(
+def store_action(
     archive: Database,
     actor: str,
     action: str,

@@ -390,7 +390,7 @@ class PrivacyStore(Database):
                     changing = {each.name: text for each, text in found if not each.primary_key}
                     yield tuple(row[: len(keys)]), changing
 
-    def note_erasure(
+    def record_erasure(
         self, person: str, actor: str, letters: int, details: Mapping[str, int]
     ) -> None:
         """Records an erasure. ``person`` identifies channel and recipient, and is not stored."""
@@ -405,7 +405,7 @@ class PrivacyStore(Database):
             return connection.execute(select(ERASURES.c.seq).where(*same)).first() is not None
 
     def add_erasure(self, note: ErasureNote) -> None:
-        """Like ``note_erasure``, with an entry for each of the note's proofs."""
+        """Like ``record_erasure``, with an entry for each of the note's proofs."""
         # A restored archive may lack the salt, or have made another one since.
         for name in (_PROOF, _PROOF + note.salt[:8]):
             if note.salt not in self.salts():

@@ -189,7 +189,7 @@ class Publisher:
             written = True
             self._publish_on(shared, exchange, message, deadline)
 
-        def note_failure(state: RetryCallState) -> None:
+        def remember_failure(state: RetryCallState) -> None:
             """Keeps the cause. Logs a bad certificate at once, and not only after the timeout."""
             nonlocal earlier
             error = state.outcome and state.outcome.exception()
@@ -206,7 +206,7 @@ class Publisher:
             ),
             stop=stop_before_delay(deadline - time.monotonic()),
             wait=wait_exponential(multiplier=_PAUSE, max=_MAX_PAUSE),
-            before_sleep=note_failure,
+            before_sleep=remember_failure,
             sleep=_sleep,
             reraise=True,
         )

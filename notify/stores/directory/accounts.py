@@ -212,7 +212,7 @@ class AccountStore:
         accounts = map(read_account, fields[::2], fields[1::2])
         return {each.provider: each for each in accounts}, _read_health(health) if health else {}
 
-    def note_failure(
+    def remember_failure(
         self,
         tenant: str,
         account: StoredAccount,
@@ -244,7 +244,7 @@ class AccountStore:
     def return_trial(self, tenant: str, account: StoredAccount) -> None:
         self._run(_TAKE_TRIAL, tenant, account, 0)
 
-    def note_slow_down(self, tenant: str, account: StoredAccount) -> None:
+    def record_slow_down(self, tenant: str, account: StoredAccount) -> None:
         self._run(_SLOW_DOWN, tenant, account)
 
     def mark_reported(self, tenant: str, account: StoredAccount, since: int) -> None:

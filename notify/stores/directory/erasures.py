@@ -121,7 +121,7 @@ class ErasedAddresses:
         return self.times(keys.reply)
 
     def checked(self) -> int:
-        """Returns the number that ``note_checked`` has stored, or 0."""
+        """Returns the number that ``mark_checked`` has stored, or 0."""
         self._redis.execute(read := self.checked_command())
         return read.reply
 
@@ -129,5 +129,5 @@ class ErasedAddresses:
         key = f"{self._own}checked"
         return Command("GET", key, parse=lambda reply: int(reply or 0), read_only=True)
 
-    def note_checked(self, seq: int) -> None:
+    def mark_checked(self, seq: int) -> None:
         self._redis.execute(Command[bool]("SET", f"{self._own}checked", seq))

@@ -170,11 +170,11 @@ class RestoreWatch:
         """The argument of the Lua function ``watch_restore``."""
         return f"{self.seen}:{self._durable}"
 
-    def note_durable(self, counter: int) -> None:
+    def remember_durable(self, counter: int) -> None:
         """Remembers the highest durable counter. A lower one in Redis means a restore."""
         self._durable = max(self._durable, counter)
 
-    def note(self, position: int, waiting: int) -> None:
+    def remember(self, position: int, waiting: int) -> None:
         """Remembers the results of the Lua function ``watch_restore``."""
         # Threads may race here. At worst a lower position is remembered until the next claim.
         self.seen, self.waiting = max(self.seen, position), bool(waiting)
@@ -188,8 +188,8 @@ class RestoreWatch:
         watch: Command[Any] = _WATCH.command([self.key], [self.known])
         self._redis.execute(watch, *others)
         position, waiting, durable, held = watch.reply
-        self.note(position, waiting)
-        self.note_durable(int(durable or 0))
+        self.remember(position, waiting)
+        self.remember_durable(int(durable or 0))
         self.is_held = bool(held)
         # A process that has never seen Redis intact knows only when the loss was noticed.
         self._intact_at = (self._intact_at or self.state().lost_at) if waiting else asked

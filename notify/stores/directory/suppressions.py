@@ -196,7 +196,7 @@ class RecipientStatus(NamedTuple):
     erased: bool = False
 
 
-class _Notes(NamedTuple):
+class _CauseDetails(NamedTuple):
     """What is said about a new cause."""
 
     reason: str
@@ -426,7 +426,7 @@ class SuppressionList:
     def record_copies(self, notification: Notification, accepted: Accepted) -> None:
         """Suppresses the addresses of the copies that the provider has refused as dead."""
         for each in (copy for copy in accepted.left_out if copy.suppress):
-            notes = _Notes(str(each.reason)[:32], accepted.provider[:32], each.code[:64])
+            notes = _CauseDetails(str(each.reason)[:32], accepted.provider[:32], each.code[:64])
             self._add(notification.channel, each.address, notes)
 
     def record_failure(
@@ -444,14 +444,16 @@ class SuppressionList:
         if failure.suppress:
             comment = "".join(filter(str.isprintable, failure.detail))[:64]
             tenant = self._account_owner(notification, provider)
-            notes = _Notes(str(failure.reason), provider[:32], comment, tenant=tenant)
+            notes = _CauseDetails(str(failure.reason), provider[:32], comment, tenant=tenant)
             gone_since = None if failure.gone_since_ms is None else failure.gone_since_ms * 1000
             return self._add(channel, recipient, notes, unreported, gone_since)
         if channel != _WEBHOOK or failure.reason in _OUR_FAULTS:
             return None
         threshold = int(settings.give_up_after * 1e6), settings.minimum_failures
         if self._run(scripts.COUNT_FAILURE, channel, recipient, recipient, *threshold):
-            return self._add(channel, recipient, _Notes(ENDPOINT_FAILING, "notify"), unreported)
+            return self._add(
+                channel, recipient, _CauseDetails(ENDPOINT_FAILING, "notify"), unreported
+            )
         return None
 
     def report(self, suppression: Suppression) -> Notification | None:
@@ -502,7 +504,7 @@ class SuppressionList:
         reason = receipt.state.value if opted_out else receipt.reason or Reason.RECIPIENT_REFUSED
         comment = "".join(filter(str.isprintable, receipt.detail or receipt.code))[:64]
         tenant = self._account_owner(record, receipt.provider)
-        notes = _Notes(str(reason)[:32], receipt.provider[:32], comment, tenant=tenant)
+        notes = _CauseDetails(str(reason)[:32], receipt.provider[:32], comment, tenant=tenant)
         done = f"{self._prefix}:receipt:{name}:{record.created_at.timestamp()}:{receipt.state}"
         if receipt.unsubscribe and channel == _EMAIL:
             done, notes = f"{done}:unsubscribe", notes._replace(scope="optional")
@@ -579,13 +581,13 @@ class SuppressionList:
             if not text.isprintable() or len(text) > most:
                 raise InvalidInput(f"must be printable, and at most {most} characters", field=name)
         check_scope(channel, scope)
-        return self._add(channel, recipient, _Notes(reason, source, by, scope), unreported)
+        return self._add(channel, recipient, _CauseDetails(reason, source, by, scope), unreported)
 
     def _add(
         self,
         channel: str,
         recipient: str,
-        notes: _Notes,
+        notes: _CauseDetails,
         unreported: bool = False,
         unless_renewed_after: int | None = None,
     ) -> Suppression | None:
@@ -722,7 +724,7 @@ class SuppressionList:
         return _tenant_of(message) if is_own else ""
 
     def _cause(
-        self, edit: SuppressionEdit, notes: _Notes, at: datetime | None = None
+        self, edit: SuppressionEdit, notes: _CauseDetails, at: datetime | None = None
     ) -> SuppressionCause:
         cause = new_cause(edit.channel, since=edit.now, opted_out_at=at, **notes._asdict())
         if cause.kind not in OPT_OUTS:  # A provider's other refusals are about the address.

@@ -322,7 +322,7 @@ class Admissions:
             commands.append(partition.own(settle))
         self._execute(commands)
 
-    def note_recipients(self, first_id: str, seconds: float, ids: Sequence[str]) -> None:
+    def record_recipients(self, first_id: str, seconds: float, ids: Sequence[str]) -> None:
         """Remembers the ids of an email's further recipients, where they are not numbered."""
         key, kept = recipients_key(self._prefix, first_id), max(1, int(seconds))
         self._execute([Command("SADD", key, *ids), Command("EXPIRE", key, kept)])
@@ -332,15 +332,15 @@ class Admissions:
         read: Command[str | None] = Command("GETEX", self._moved(sender), "EX", _MOVED_KEPT)
         return int(read.reply or 0) if self._execute([read]) else 0
 
-    def note_moved(self, sender: str, count: int, *, waiting: int) -> None:
-        """Does ``note_any_moved`` and ``note_in_bulk`` in one round trip."""
+    def record_moved(self, sender: str, count: int, *, waiting: int) -> None:
+        """Does ``record_any_moved`` and ``record_in_bulk`` in one round trip."""
         self._execute([self._any_moved_command(), self._in_bulk_command(sender, count, waiting)])
 
-    def note_any_moved(self) -> None:
+    def record_any_moved(self) -> None:
         """Tells a later recovery that the bulk queues may have had normal notifications."""
         self._execute([self._any_moved_command()])
 
-    def note_in_bulk(self, sender: str, count: int, *, waiting: int) -> None:
+    def record_in_bulk(self, sender: str, count: int, *, waiting: int) -> None:
         """Adds to the count of a sender's notifications in the bulk queues.
 
         The count is capped near ``waiting``, the number that all senders have there.
@@ -352,7 +352,7 @@ class Admissions:
 
     def _in_bulk_command(self, sender: str, count: int, waiting: int) -> Command[Any]:
         arguments = count, waiting + _UNCONFIRMED_AT_MOST, _MOVED_KEPT
-        return scripts.NOTE_MOVED.command([self._moved(sender)], arguments)
+        return scripts.RECORD_MOVED.command([self._moved(sender)], arguments)
 
     def _moved(self, sender: str) -> str:
         return f"{self._prefix}:moved:{sender}"

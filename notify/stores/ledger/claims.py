@@ -206,10 +206,10 @@ class ClaimSteps(LedgerBase):
             lack = self.partitions.replicate(
                 "a claim", partition.own(script), *at_home, cancellations, *commands
             )
-            position, waiting, *answer = partition.note_steps(script.reply)
+            position, waiting, *answer = partition.remember_steps(script.reply)
             if at_home:
                 position, waiting = at_home[0].reply
-            self.restore.note(position, waiting)
+            self.restore.remember(position, waiting)
             claim = _read_claim(owner, answer)
             if isinstance(claim, Claimed) and (lack or (at_home and waiting and may_wait)):
                 self.release(id, claim)

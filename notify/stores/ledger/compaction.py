@@ -179,7 +179,7 @@ class Compaction:
         """Returns the position in the archive's changes that compaction has reached, or None."""
         return next(iter(self._get("cursor", [self._partitions.home])), None)
 
-    def note_cursor(self, cursor: str) -> None:
+    def record_cursor(self, cursor: str) -> None:
         """Stores the position in the archive's changes that compaction has reached."""
         self._partitions.execute(Command("HSET", f"{self._prefix}:{COMPACTED}", "cursor", cursor))
 

@@ -28,7 +28,7 @@ redis.call('PEXPIRE', KEYS[1], ARGV[1])
 """)
 
 # KEYS: a record
-_NOTE_REPEATED: Final = Script(f"""
+_MARK_REPEATED: Final = Script(f"""
 if redis.pcall('HGET', KEYS[1], '{RecordField.STATE}') == 'dead' then
   local time = redis.call('TIME')
   local now = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
@@ -66,10 +66,10 @@ class FamilyNotes(LedgerBase):
         self._redis.execute(first, page)
         return None if first.reply in ([], [UNKNOWN_MEMBER]) else page.reply
 
-    def note_repeated(self, ids: Iterable[str]) -> None:
+    def mark_repeated(self, ids: Iterable[str]) -> None:
         """Notes that lost notifications are queued again, so that a second loss is reported."""
         commands: list[Command[Any]] = [
-            partition.own(_NOTE_REPEATED.command([partition.key(id)]))
+            partition.own(_MARK_REPEATED.command([partition.key(id)]))
             for partition, own in self.partitions.group(ids).items()
             for id in own
         ]

@@ -15,7 +15,7 @@ from notify.core.time.times import micros
 from notify.formats.recipients import hash_recipient
 from notify.stores.redis.connection import Command, Script
 
-_NOTE: Final = Script("""
+_RECORD: Final = Script("""
 if tonumber(ARGV[1]) >= (tonumber(redis.call('GET', KEYS[1])) or 0) then
   redis.call('SET', KEYS[1], ARGV[1], 'EX', ARGV[2])
 end
@@ -28,10 +28,10 @@ class LatestCodes:
     def __init__(self, prefix: str) -> None:
         self._prefix = prefix
 
-    def note_command(self, code: Notification) -> Command[None]:
+    def record_command(self, code: Notification) -> Command[None]:
         """Notes that a provider has accepted this code. Every older one expires before the note."""
         kept = int(LONGEST_CODE.total_seconds())
-        return _NOTE.command([self._key(code)], [micros(code.created_at), kept])
+        return _RECORD.command([self._key(code)], [micros(code.created_at), kept])
 
     def is_replaced_command(self, code: Notification) -> Command[bool]:
         """Reads whether a provider has accepted a code that was created after this one."""

@@ -83,7 +83,9 @@ class Ledger(
         for each in self.partitions.all:
             keys = each.key(""), each.marker
             try:
-                each.note_steps(self.partitions.run(each, scripts.MARK, keys, [each.steps_seen]))
+                each.remember_steps(
+                    self.partitions.run(each, scripts.MARK, keys, [each.steps_seen])
+                )
             except ShardUnavailable as error:  # Its first claim creates its marker.
                 errors.append(error)
         if len(errors) == len(self.partitions.all):

@@ -265,7 +265,7 @@ class OutcomeSteps(LedgerBase):
         pending = [each for each in commands if each.read_only or not hasattr(each, "reply")]
         if lack := self.partitions.replicate("an outcome", partition.own(step), *pending):
             raise lack
-        return bool(partition.note_steps(step.reply)[0] == "ok")
+        return bool(partition.remember_steps(step.reply)[0] == "ok")
 
 
 def _lines(history: Sequence[HistoryEntry]) -> str:

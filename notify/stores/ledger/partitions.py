@@ -69,7 +69,7 @@ class Partition:
         """Returns the key of an id's record."""
         return f"{self.prefix}:n:{id}"
 
-    def note_steps(self, reply: list[Any]) -> list[Any]:
+    def remember_steps(self, reply: list[Any]) -> list[Any]:
         """Remembers the count of steps with which a reply begins, and returns the rest."""
         steps, *answer = reply
         # Threads may race here. At worst a lower count is remembered until the next step.

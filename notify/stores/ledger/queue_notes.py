@@ -17,18 +17,18 @@ LATE_RETURN: Final = timedelta(minutes=5)
 class QueueNotes(LedgerBase):
     """Notes that workers and the exporter leave for operators. All of them expire."""
 
-    def note_progress(self, queue: str, published: int) -> None:
+    def record_progress(self, queue: str, published: int) -> None:
         """Notes the publishing time (epoch seconds) of the message that has just left ``queue``."""
         with translated(self._redis.client):
             self._redis.client.set(f"{self._prefix}:q:{queue}", published, ex=_PROGRESS_KEPT)
 
     def progress(self, queues: Sequence[str]) -> dict[str, int]:
-        """Returns the publishing time that ``note_progress`` last noted, by queue."""
+        """Returns the publishing time that ``record_progress`` last noted, by queue."""
         with translated(self._redis.client):
             values = self._redis.client.mget([f"{self._prefix}:q:{queue}" for queue in queues])
         return {q: int(v) for q, v in zip(queues, values, strict=True) if v is not None}
 
-    def note_pause(self, queue: str, reason: str) -> None:
+    def record_pause(self, queue: str, reason: str) -> None:
         """Notes for some seconds why a worker has paused ``queue``; "" when it resumes."""
         with translated(self._redis.client):
             self._redis.client.set(f"{self._prefix}:paused:{queue}", reason, ex=_PAUSE_KEPT)
@@ -39,7 +39,7 @@ class QueueNotes(LedgerBase):
             reasons = self._redis.client.mget([f"{self._prefix}:paused:{q}" for q in queues])
         return {q: str(reason) for q, reason in zip(queues, reasons, strict=True) if reason}
 
-    def note_postponed(self, queue: str, delay_queue: str, seconds: int) -> None:
+    def record_postponed(self, queue: str, delay_queue: str, seconds: int) -> None:
         """Notes that an unclaimed message of ``queue`` waits in a delay queue for so long."""
         key, kept = self._postponed(queue, delay_queue), seconds + LATE_RETURN.seconds
         self._redis.execute(Command[str]("SET", key, 1, "EX", kept))
@@ -53,7 +53,7 @@ class QueueNotes(LedgerBase):
     def _postponed(self, queue: str, delay_queue: str) -> str:
         return f"{self._prefix}:queues:postponed:{queue}:{delay_queue}"
 
-    def note_saturation(self, queue: str, concurrency: int) -> None:
+    def record_saturation(self, queue: str, concurrency: int) -> None:
         """Notes for some seconds that only a worker's ``concurrency`` limits a queue's rate."""
         with translated(self._redis.client):
             key = f"{self._prefix}:queues:saturated:{queue}"
@@ -67,7 +67,7 @@ class QueueNotes(LedgerBase):
             )
         return {q: int(each) for q, each in zip(queues, found, strict=True) if each}
 
-    def note_backlog(self, messages: int, at: datetime) -> None:
+    def record_backlog(self, messages: int, at: datetime) -> None:
         """Notes how many messages wait. The highest number of each quarter hour is kept, in a key
         for each day that expires after two more."""
         second = int(at.timestamp())

@@ -226,7 +226,7 @@ class Runs:
             raise ClaimEnded("the lease ended before the step was stored")
         return _read_state(command.reply, known=written)
 
-    def note_receipts(self, receipts: Iterable[tuple[str, str, bool]]) -> None:
+    def remember_receipts(self, receipts: Iterable[tuple[str, str, bool]]) -> None:
         """Notes for each run id and message id whether that message was delivered."""
         self._mark([(run, _RECEIPT + id, int(delivered)) for run, id, delivered in receipts])
 

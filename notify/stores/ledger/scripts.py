@@ -888,7 +888,7 @@ READ_MARKER: Final = _script("refuse_if_closed(key) return redis.call('HGETALL',
 # Writes a worker's note, or removes it if ``policy`` is empty. Returns 1 if there was one.
 # KEYS: the hash of ``worker_notes``, and the marker. ARGV: the worker's id, the server's
 # appendfsync, 1 if replicas confirm each claim, and then counts of steps, each with its age
-NOTE_WORKER: Final = _script(
+WRITE_WORKER_NOTE: Final = _script(
     RESTART_FUNCTIONS
     + """
 local name, policy, is_confirmed = 'w:' .. ARGV[1], ARGV[2], ARGV[3] == '1'
@@ -1020,7 +1020,7 @@ return redis.call('SET', KEYS[2], accepted, 'EX', seconds)
 )
 
 # KEYS: a sender's count
-NOTE_MOVED: Final = Script("""
+RECORD_MOVED: Final = Script("""
 local count, most, kept = unpack(ARGV)
 local moved = math.min((tonumber(redis.call('GET', KEYS[1])) or 0) + count, tonumber(most))
 redis.call('SET', KEYS[1], moved, 'EX', kept)

@@ -50,10 +50,10 @@ local function write()
   keep(KEYS[2])
 end
 """
-_NOTE: Final = Script(_FUNCTIONS + "if not is_erased() then write() end")
+_RECORD: Final = Script(_FUNCTIONS + "if not is_erased() then write() end")
 # Further KEYS: the queue's ids, and the mark of their overflow. Returns 0 if there is no room.
 # A throttle's note stays, because a recovery needs it.
-_NOTE_WAIT: Final = Script(
+_RECORD_WAIT: Final = Script(
     _FUNCTIONS
     + """
 local over, most, overflow_kept = unpack(ARGV, 7)
@@ -105,16 +105,16 @@ class WaitNotes:
         self._redis = redis
         self._prefix = prefix
 
-    def note(self, envelope: Envelope, now: datetime, seconds: float) -> None:
+    def record(self, envelope: Envelope, now: datetime, seconds: float) -> None:
         """Notes that the throttle delays a notification for so many seconds."""
-        self._redis.run(_NOTE, *self._writing(envelope, now, seconds, by_throttle=True))
+        self._redis.run(_RECORD, *self._writing(envelope, now, seconds, by_throttle=True))
 
-    def note_wait(self, envelope: Envelope, now: datetime, seconds: float) -> bool:
+    def record_wait(self, envelope: Envelope, now: datetime, seconds: float) -> bool:
         """Notes a wait for another cause. Returns False if its queue has ``MAX_WAITS`` already."""
         keys, arguments = self._writing(envelope, now, seconds, by_throttle=False)
         keys += self._counted(*envelope.queue), self._overflow(*envelope.queue)
         arguments += now.timestamp() - _COUNTED_LONGER, MAX_WAITS, int(seconds) + _COUNTED_LONGER
-        return bool(self._redis.run(_NOTE_WAIT, keys, arguments))
+        return bool(self._redis.run(_RECORD_WAIT, keys, arguments))
 
     def _writing(
         self, envelope: Envelope, now: datetime, seconds: float, *, by_throttle: bool

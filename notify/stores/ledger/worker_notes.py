@@ -111,7 +111,7 @@ class WorkerNotes:
             seen = [part for pair in each.sightings() for part in pair]
             arguments = self._id, policy, int(is_confirmed), *seen
             commands[each] = each.own(
-                scripts.NOTE_WORKER.command([each.workers, each.marker], arguments)
+                scripts.WRITE_WORKER_NOTE.command([each.workers, each.marker], arguments)
             )
         self._partitions.execute(*commands.values())
         return [each for each, command in commands.items() if not command.reply]

@@ -150,7 +150,7 @@ class ArchiverNotes:
     def forget(self, process: str) -> None:
         self._redis.execute(Command[Any]("HDEL", self._keys[0], process))
 
-    def note_location(self, location: str) -> None:
+    def record_location(self, location: str) -> None:
         self._redis.execute(Command[Any]("HSET", self._keys[1], "location", location))
 
     def _write(self, note: ArchiverNote, *claim: object) -> bool:

@@ -42,7 +42,7 @@ def notice_loss(
     # A change that is still in the log may be archived without being counted in the position yet.
     pending = {(each.subject, each.entry) for each in page.changes}
     counted = (seq for seq, subject, entry in found.changes if (subject, entry) not in pending)
-    ledger.restore.note(max(counted, default=0), ledger.restore.waiting)
+    ledger.restore.remember(max(counted, default=0), ledger.restore.waiting)
     compare_with_archive(ledger, found.meta, page.archive)
 
 
@@ -52,7 +52,7 @@ def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | N
     Returns whether there is a hold. Raises ``LedgerUnavailable``.
     """
     watch = ledger.restore
-    watch.note_durable(meta.get(COUNTER, 0))
+    watch.remember_durable(meta.get(COUNTER, 0))
     if is_another_archive(noted, meta) or (
         ledger.partitions.cluster and ledger.counters.behind(meta)
     ):

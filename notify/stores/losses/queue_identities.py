@@ -50,8 +50,8 @@ def replaced_queues(identities: IdentitiesByQueue, losses: QueueLossNotes) -> di
 
 
 def adopt_identities(identities: IdentitiesByQueue, losses: QueueLossNotes) -> Collection[str]:
-    """Notes the replaced queues as lost and returns them. It must precede ``note_declared``."""
+    """Notes the replaced queues as lost and returns them. It must precede ``record_declared``."""
     replaced = replaced_queues(identities, losses)
-    losses.note_lost_at(replaced)
+    losses.mark_lost_at(replaced)
     losses.store_identities({queue: min(own) for queue, own in identities.items()})
     return replaced

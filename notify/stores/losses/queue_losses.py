@@ -18,14 +18,14 @@ from notify.stores.broker.topology import delay_queue, work_queue
 from notify.stores.ledger.admissions import any_moved_key
 from notify.stores.redis.connection import Command, Script, SharedRedis
 
-_NOTE: Final = Script("""
+_RECORD: Final = Script("""
 local time = redis.call('TIME')
 for _, queue in ipairs(ARGV) do
   redis.call('HSET', KEYS[1], queue, string.format('%.0f', time[1] * 1000000 + time[2]))
 end
 """)
 # ARGV: queues and their times
-_NOTE_AT: Final = Script("""
+_RECORD_AT: Final = Script("""
 for n = 1, #ARGV, 2 do
   local noted = tonumber(redis.call('HGET', KEYS[1], ARGV[n])) or 0
   if noted < tonumber(ARGV[n + 1]) then redis.call('HSET', KEYS[1], ARGV[n], ARGV[n + 1]) end
@@ -85,7 +85,7 @@ class QueueLossNotes:
         self._redis.execute(names)
         return names.reply
 
-    def note_declared(self, queues: Collection[str]) -> None:
+    def record_declared(self, queues: Collection[str]) -> None:
         self._redis.execute(Command[int]("SADD", self._declared, *queues))
 
     def identities(self) -> dict[str, int]:
@@ -99,14 +99,14 @@ class QueueLossNotes:
             pairs = chain.from_iterable(created.items())
             self._redis.execute(Command[int]("HSET", self._identities, *pairs))
 
-    def note_lost(self, queues: Collection[str]) -> None:
+    def mark_lost(self, queues: Collection[str]) -> None:
         """Notes that these queues have none of the messages that were published until now."""
-        self._redis.run(_NOTE, [self._recreated], [*queues])
+        self._redis.run(_RECORD, [self._recreated], [*queues])
 
-    def note_lost_at(self, times: Mapping[str, datetime]) -> None:
-        """Like ``note_lost``, for earlier times. A note of a later loss stays."""
+    def mark_lost_at(self, times: Mapping[str, datetime]) -> None:
+        """Like ``mark_lost``, for earlier times. A note of a later loss stays."""
         pairs = ((queue, micros(at)) for queue, at in times.items())
-        self._redis.run(_NOTE_AT, [self._recreated], [*chain.from_iterable(pairs)])
+        self._redis.run(_RECORD_AT, [self._recreated], [*chain.from_iterable(pairs)])
 
     def read(self) -> QueueLosses:
         stored: Command[dict[str, str]] = Command("HGETALL", self._recreated, read_only=True)

@@ -14,7 +14,7 @@ from notify.errors import Unavailable
 from notify.runtime.telemetry.jobs import Jobs
 from notify.stores.losses.archive_probe import ArchiveProbe
 from notify.stores.redis.connection import SharedRedis
-from notify.stores.redis.process_notes import NOTE_EVERY, ProcessNotes
+from notify.stores.redis.process_notes import RENEW_NOTE_EVERY, ProcessNotes
 
 if TYPE_CHECKING:
     from notify.stores.archive.database import Database
@@ -83,8 +83,8 @@ def announcing_archive(
                 pause = _RETRY_AFTER
                 with suppress(Unavailable):
                     if location := locate(uses):
-                        uses.note(name, location)
-                    pause = NOTE_EVERY
+                        uses.record(name, location)
+                    pause = RENEW_NOTE_EVERY
             with suppress(Unavailable):
                 uses.forget(name)
 

@@ -243,8 +243,8 @@ class ChangeSync:
     def records_checkpoint(self) -> int:
         return self.read(limit=1).records_checkpoint
 
-    def note_records_checkpoint(self, number: int) -> None:
-        self._redis.run(_NOTE_CHECKPOINT, self._keys, [number])
+    def store_records_checkpoint(self, number: int) -> None:
+        self._redis.run(_RECORD_CHECKPOINT, self._keys, [number])
 
     def _scan(self, pattern: str, count: int) -> Iterator[list[str]]:
         client: Any = self._redis.client
@@ -353,7 +353,7 @@ return {redis.call('HMGET', KEYS[2], 'version', 'position', 'lost', 'archiver', 
 
 _COMPARE_COUNTER: Final = Script(WATCH_FUNCTIONS + "watch_restore(KEYS[2], ARGV[1])")
 
-_NOTE_CHECKPOINT: Final = Script("""
+_RECORD_CHECKPOINT: Final = Script("""
 if tonumber(ARGV[1]) > (tonumber(redis.call('HGET', KEYS[2], 'records')) or 0) then
   redis.call('HSET', KEYS[2], 'records', ARGV[1])
 end

@@ -23,7 +23,7 @@ class ServerIdentity:
         self._address = address
         self._last: tuple[str, str | None, float] | None = None
 
-    def note(self, info: Mapping[str, str]) -> None:
+    def remember(self, info: Mapping[str, str]) -> None:
         """Takes the reply to ``INFO`` on a new connection."""
         if info.get("role") != "master" or "run_id" not in info:
             return

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from notify.stores.redis.connection import SharedRedis, translated
 
-NOTE_EVERY: Final = 30.0
+RENEW_NOTE_EVERY: Final = 30.0
 _VALID_FOR: Final = 90
 
 
@@ -18,7 +18,7 @@ class ProcessNotes:
         self._client: Any = redis.client
         self._key = f"{prefix}:{name}"
 
-    def note(self, process: str, value: str) -> None:
+    def record(self, process: str, value: str) -> None:
         with translated(self._client):
             now, _, expired = self._read()
             with self._client.pipeline() as writes:

@@ -132,7 +132,7 @@ class ServerConnection(redis.Connection):
         with suppress(redis.ResponseError):  # not allowed, or renamed
             self.send_command("INFO", check_health=False)
             lines = str(self.read_response()).splitlines()
-            identity_at(self.host, self.port).note(dict(e.partition(":")[::2] for e in lines))
+            identity_at(self.host, self.port).remember(dict(e.partition(":")[::2] for e in lines))
         self._opened = time.monotonic()
 
 

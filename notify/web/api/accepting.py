@@ -15,7 +15,7 @@ from notify.intake.accepting import Submission
 from notify.intake.keyed_requests import accept_requests, submit_request
 from notify.schedules.once import read_timing
 from notify.stores.ledger.admissions import Allowance
-from notify.web.api.incidents import cancel_overtaken, note_event
+from notify.web.api.incidents import cancel_overtaken, record_event
 from notify.web.api.models import (
     AcceptedNotification,
     BatchAnswer,
@@ -65,7 +65,7 @@ def accept_all(
     """
     valid, allowance = accept_requests(services, key, submissions, rate_limited=rate_limited)
     for each in valid if in_order else ():
-        if each.error is None and (overtaken := note_event(services, key, each)):
+        if each.error is None and (overtaken := record_event(services, key, each)):
             cancel_overtaken(services, overtaken, by="a later event of its incident")
     return allowance
 

@@ -31,7 +31,12 @@ from notify.runtime.telemetry.logs import recurring
 from notify.web.api.accepting import accept_all, batch_answer, submit_new
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
 from notify.web.api.alert_texts import AlertGroup, built_in_content
-from notify.web.api.incidents import REMEMBERED_PAGES, cancel_overtaken, keeps_incidents, note_event
+from notify.web.api.incidents import (
+    REMEMBERED_PAGES,
+    cancel_overtaken,
+    keeps_incidents,
+    record_event,
+)
 from notify.web.api.models import BatchAnswer, NewNotification, Problem
 from notify.web.api.problems import ProblemError, documented, problem_of
 from notify.web.api.tracing import accepting
@@ -168,7 +173,7 @@ def _order_incident(
     An all-clear that is itself overtaken is cancelled, because it would resolve a new incident.
     """
     changed_at = group.changed_at()
-    opposite = note_event(services, key, page, changed_at)
+    opposite = record_event(services, key, page, changed_at)
     if group.resolved and any(at > changed_at for at in opposite.values()):
         with suppress(LedgerUnavailable):
             cancel_id(page.id, services.stores.ledger, services.settings, by="a later alert")

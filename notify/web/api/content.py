@@ -89,7 +89,7 @@ def get_content(
     sent = sent_content(story, services.stores)
     if sent.content is None:
         raise ProblemError("not-found", f"There is no content: {sent.missing}")
-    services.stores.dead_letters.note_reveal(f"API key {key.name}", f"content of {story.id}", 1)
+    services.stores.dead_letters.store_reveal(f"API key {key.name}", f"content of {story.id}", 1)
     response.headers["Cache-Control"] = "no-store"
     channel = story.details.channel or ""
     return NotificationContent(id=story.id, channel=channel, **shown_content(sent.content))

@@ -36,7 +36,7 @@ def keeps_incidents(settings: Settings, channel: str, recipient: str) -> bool:
     )
 
 
-def note_event(
+def record_event(
     services: Services, key: ApiKey, event: Submission, at: float = 0.0
 ) -> dict[str, float]:
     """Notes an incident's event, and returns the events of the other kind that were noted before.

@@ -102,7 +102,7 @@ def get_person(
         raise ProblemError("not-found", "No person is stored under this id") from None
     if reveal:
         what = f"person show {person.key[:12]}"
-        services.stores.dead_letters.note_reveal(f"API key {key.name}", what, 1)
+        services.stores.dead_letters.store_reveal(f"API key {key.name}", what, 1)
     return _shown(person, reveal=reveal)
 
 

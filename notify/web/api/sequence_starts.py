@@ -14,7 +14,7 @@ from pydantic import ValidationError
 
 from notify.config.api_keys import ApiKey
 from notify.errors import NotifyError, RateExceeded, Unavailable
-from notify.intake.keyed_requests import note_refusals
+from notify.intake.keyed_requests import record_refusals
 from notify.intake.permissions import id_from_text
 from notify.intake.publishing import publish
 from notify.intake.sequences.request import SequenceRequest, normalize
@@ -173,7 +173,7 @@ def _prepare(
         ),
         stores=services.stores,
         publish=partial(publish, services, key.name),
-        check=partial(note_refusals, services, key),
+        check=partial(record_refusals, services, key),
         on_allowance=lambda left: response.headers.update(report_rate(request, left)),
     )
 

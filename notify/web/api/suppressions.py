@@ -17,7 +17,7 @@ from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.formats.recipients import mask
 from notify.intake.permissions import checked_recipient, require_listed
 from notify.operations.suppressions.removal import describe_causes, lift_causes
-from notify.stores.archive.actions import note_action
+from notify.stores.archive.actions import store_action
 from notify.stores.directory.stop_replies import EARLIER_STOPS_OF
 from notify.stores.directory.suppressions import Suppression, check_scope
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey, key_with
@@ -142,7 +142,7 @@ def remove_suppression(
     if not causes:
         raise InvalidNotification("tenant", "is required, because the causes concern several")
     subject = f"{found.channel} {mask(found.recipient)}"
-    note_action(stores.database, by, "suppression remove", subject, describe_causes(causes))
+    store_action(stores.database, by, "suppression remove", subject, describe_causes(causes))
     lift_causes(stores, found, {each.name for each in causes}, by=by)
 
 

@@ -196,7 +196,7 @@ def get_notification(
     if reveal:
         letters = (row.letter for row in archive.get(story.id))
         if letter := next((each for each in letters if each.generation == status.generation), None):
-            archive.note_reveal(f"API key {key.name}", f"look up {story.id}", 1)
+            archive.store_reveal(f"API key {key.name}", f"look up {story.id}", 1)
             status.recipient = letter.recipient
     return status
 

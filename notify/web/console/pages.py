@@ -35,7 +35,7 @@ from notify.lookup.folding import omissions
 from notify.lookup.naming import addressee, masked_in_prose, person_of, shown_labels
 from notify.runtime.telemetry.audit import log_action
 from notify.runtime.telemetry.logs import legible
-from notify.stores.archive.actions import note_action
+from notify.stores.archive.actions import store_action
 from notify.stores.sessions import FormResult
 from notify.web.console import times, wording
 from notify.web.console.names import KnownNames, run_channels
@@ -148,7 +148,7 @@ def record_action(request: Request, action: str, subject: str, detail: str = "")
     record. ``subject`` and ``detail`` must hold no personal data.
     """
     name = request.state.user.name
-    note_action(request.app.state.services.stores.database, name, action, subject, detail)
+    store_action(request.app.state.services.stores.database, name, action, subject, detail)
     request.state.submission.has_changed = True
     _log_action(request, f"{action} {subject}")
 
@@ -156,7 +156,7 @@ def record_action(request: Request, action: str, subject: str, detail: str = "")
 def record_reveal(request: Request, subject: str, count: int = 1) -> None:
     """Records that the user is about to see personal data, as ``--reveal`` does for a command."""
     name, archive = request.state.user.name, request.app.state.services.stores.dead_letters
-    archive.note_reveal(name, f"console: {subject}", count)
+    archive.store_reveal(name, f"console: {subject}", count)
     _log_action(request, f"reveal {subject}")
 
 
@@ -244,6 +244,6 @@ _TEMPLATES.filters.update(
     short_ids=wording.short_ids,
     shown_id=wording.shown_id,
     shown_labels=shown_labels,
-    suppression_note=wording.suppression_note,
+    suppression_remark=wording.suppression_remark,
     upper_first=wording.upper_first,
 )

@@ -13,7 +13,7 @@ from notify.lookup.usage import (
     Dimension,
     csv_rows,
     read_month,
-    usage_notes,
+    usage_caveats,
     usage_rows,
 )
 from notify.web.console.access import Viewer
@@ -44,7 +44,7 @@ def usage(request: Request, services: ServicesDep, user: Viewer, month: str = "t
         "usage.html",
         month=shown,
         months=[current.plus(-n) for n in range(USAGE_MONTHS + 1)],
-        notes=usage_notes(stores, shown, now),
+        notes=usage_caveats(stores, shown, now),
         charts=charts,
         tables=tables,
         listed=_LISTED,

@@ -108,7 +108,7 @@ def stops(scope: SuppressionScope, causes: Sequence[SuppressionCause]) -> str:
     return f"Marketing{whose}" if is_marketing else f"Optional messages{whose}"
 
 
-def suppression_note(comment: str) -> str:
+def suppression_remark(comment: str) -> str:
     """A switch in WhatsApp's settings is stored as a reply, although nobody has typed it."""
     return "switched off in WhatsApp" if comment == "replied STOP MARKETING" else comment
 

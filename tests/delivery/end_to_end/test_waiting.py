@@ -105,7 +105,7 @@ def test_a_backlog_gets_few_notes_which_expire_and_leave_room_for_urgent_ones(
 
     def note(id, at=now, **fields):
         envelope = Envelope(notification=sms(id=id, **fields), first_queued=now)
-        return deployment.ledger.throttled.note_wait(envelope, at, 30)
+        return deployment.ledger.throttled.record_wait(envelope, at, 30)
 
     assert [note("a"), note("b"), note("a")] == [True, True, True]
     assert not find(deployment)["has_unseen"]

@@ -36,7 +36,7 @@ def letter(offline: Callable[..., Ran], tmp_path: Path) -> Iterator[None]:
                 )
             ]
         )
-        store.note_reveal(HOSTILE, HOSTILE, 1)
+        store.store_reveal(HOSTILE, HOSTILE, 1)
         yield
 
 

@@ -13,9 +13,9 @@ from sqlalchemy import Engine, event
 from notify.archiver.usage import UsageCounter
 from notify.core.labels import TENANT_LABEL
 from notify.core.time.months import Month
-from notify.lookup.usage import usage_notes
+from notify.lookup.usage import usage_caveats
 from notify.stores import Stores
-from notify.stores.archive.records.usage_gaps import note_gaps
+from notify.stores.archive.records.usage_gaps import record_gaps
 from tests.interfaces.console.operating import says
 from tests.support.archive.records import sent
 from tests.support.cli.running import shell_of
@@ -136,7 +136,7 @@ def test_real_messages_are_counted_with_segments_country_and_tenant(site, stores
     site.worker()
     site.until_sent("shop:1"), site.until_sent("plain")
     later = datetime.now(UTC) + timedelta(minutes=3)
-    assert "behind" in [each.cause for each in usage_notes(stores, Month.of(later), later)]
+    assert "behind" in [each.cause for each in usage_caveats(stores, Month.of(later), later)]
     archiver = site.archiver()
 
     def rows():
@@ -151,7 +151,7 @@ def test_real_messages_are_counted_with_segments_country_and_tenant(site, stores
 
 
 def test_dropped_and_unrecorded_messages_get_a_note(site, stores, page, shell, monkeypatch):
-    note_gaps(stores.database, LAST.start, 7 * 86400, 0)
+    record_gaps(stores.database, LAST.start, 7 * 86400, 0)
     stores.redis.client.hset(stores.ledger.partitions.all[0].marker, "dropped", 3)
     assert not UsageCounter(stores).step()
     page.goto("/usage?month=last")

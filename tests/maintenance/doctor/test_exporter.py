@@ -7,7 +7,7 @@ import redis
 
 from notify.config import Settings
 from notify.maintenance.doctor import exporter
-from notify.maintenance.exporter.process import note_poll
+from notify.maintenance.exporter.process import record_poll
 from notify.runtime.telemetry.metrics import ExporterMetrics
 from notify.stores import Stores
 from notify.stores.exporter_polls import ExporterPolls
@@ -31,7 +31,7 @@ def stores(redis_url):
     ids=["running", "stopped", "Redis was down", "removed"],
 )
 def test_a_stopped_exporter_is_missed_for_a_day(stores, monkeypatch, age, uptime, severity):
-    stores.polls.note()
+    stores.polls.record()
     stores.redis.client.expire(f"{stores.settings.redis.prefix}:exporter-polled", 86400 - age)
     monkeypatch.setattr(redis.Redis, "info", lambda *_: {"uptime_in_seconds": uptime})
     assert exporter.check(stores.settings).severity.name == severity
@@ -43,7 +43,7 @@ def test_refused_writes_are_shown_while_they_last(stores, setting, refused):
     client, metrics = stores.redis.client, ExporterMetrics()
 
     def shown():
-        note_poll(stores.polls, metrics)
+        record_poll(stores.polls, metrics)
         return metrics.registry.get_sample_value("notify_redis_writes_refused")
 
     usual = client.config_get(setting)[setting]

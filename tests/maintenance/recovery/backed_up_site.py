@@ -10,7 +10,7 @@ from uuid import uuid4
 import pytest
 
 from notify import People
-from notify.archiver.changes import ChangeKeeper, Copier, note_checkpoint
+from notify.archiver.changes import ChangeKeeper, Copier, record_checkpoint
 from notify.config import load_settings
 from notify.config.platform import sqlite_file
 from notify.schedules.store import Schedules
@@ -52,7 +52,7 @@ class BackedUpSite(Stores):
         keeper.catch_up()
         while copier.step():
             keeper.catch_up()
-        note_checkpoint(self.change_sync, self.database)
+        record_checkpoint(self.change_sync, self.database)
 
     def repairs(self, *, apply):
         """Runs the command. The ledger's results have tests of their own."""

@@ -46,7 +46,7 @@ def test_the_state_after_each_ten_seconds(events, up):
     health = ArchiveHealth(probe, lambda: 10 * len(seen))
     for event in events:
         if event in "fF":
-            health.note_failure(StoreUnavailable("full"))
+            health.remember_failure(StoreUnavailable("full"))
         with suppress(StoreUnavailable):
             health.step()
         seen.append("0" if health.problem else "1")
@@ -57,7 +57,7 @@ def test_a_failure_of_any_store_reaches_the_doctor_until_a_write_succeeds(site, 
     monkeypatch.setattr("notify.stores.losses.archivers.LIVE_FOR", 100)
     standing = ArchiverStanding(site, "archiver on a")
     assert standing.look().reason == ""
-    site.database.on_failure(standing.health.note_failure)
+    site.database.on_failure(standing.health.remember_failure)
     with pytest.raises(StoreUnavailable), site.inbox.writing() as connection:
         connection.exec_driver_sql("DELETE FROM nowhere")
     before = read_meta(site.database)
@@ -83,7 +83,7 @@ def test_the_doctor_really_writes_and_needs_free_space(site, monkeypatch):
 def test_a_killed_archiver_uses_no_archive(site):
     uses = ProcessNotes(site.redis, prefix=site.prefix)
     for name in ("archiver on a", "api on a"):
-        uses.note(name, "other")
+        uses.record(name, "other")
     old = json.dumps({"at": 1, "location": "other"})
     site.redis.client.hset(f"{site.prefix}:archivers", "archiver on a", old)
     assert doctor.gather_uses(site.settings).keys() == {"api on a", "this command"}
@@ -111,7 +111,7 @@ def test_an_idle_site_shows_a_moved_archive_and_a_restored_one(deploy):
 
     site.api(console=True)
     with Stores(site.settings) as stores:
-        stores.change_sync.note_records_checkpoint(100)
+        stores.change_sync.store_records_checkpoint(100)
     until("exporter", "notify_archive_restored", 1)
     eventually(has_banner, "the banner")
     assert site.cli("recover", "--yes").returncode == 0

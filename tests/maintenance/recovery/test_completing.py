@@ -131,7 +131,7 @@ def test_a_routed_broadcast_sends_the_runs_that_were_lost_while_they_waited(site
     site.until_archived(f"{run}:sms", "sent")
     site.until_archived(run, "waiting")
     assert site.losses.lose_and_recover() == {run: "end_lost"}
-    site.stores.runs.note_receipts([(run, f"{run}:sms", False)])
+    site.stores.runs.remember_receipts([(run, f"{run}:sms", False)])
     send()
     site.start_worker()
     site.until_archived(f"{run}:email", "sent")

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archiver.changes import adopt_archive, note_checkpoint
+from notify.archiver.changes import adopt_archive, record_checkpoint
 from notify.archiver.health import is_archive_restored
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
@@ -246,7 +246,7 @@ def test_one_recovery_is_enough_for_an_archive_without_people(site, earlier_rele
         raise_meta(site.database, {LAST_RECORD: 3, CHECKPOINT: 3})
     dump = site.dump()
     raise_meta(site.database, {LAST_RECORD: 5})
-    note_checkpoint(site.change_sync, site.database)
+    record_checkpoint(site.change_sync, site.database)
     site.archive()
     identity = read_meta(site.database)[IDENTITY]
     assert (identity == EARLIER_ARCHIVE) == earlier_release

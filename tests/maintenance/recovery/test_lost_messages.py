@@ -189,7 +189,7 @@ def test_a_reopened_run_neither_repeats_a_step_nor_skips_one_that_was_lost(site)
     lost = (between.run, unsent.run, f"{unsent.run}:sms")
     assert site.losses.lose_and_recover() == dict.fromkeys(lost, "end_lost")
 
-    site.stores.runs.note_receipts([(between.run, f"{between.run}:sms", False)])
+    site.stores.runs.remember_receipts([(between.run, f"{between.run}:sms", False)])
     site.start_worker()
     for who in (between, unsent):
         site.send(who, workflow)

@@ -9,7 +9,7 @@ import pytest
 from sqlalchemy import select
 
 from notify import Notification
-from notify.archiver.changes import note_checkpoint
+from notify.archiver.changes import record_checkpoint
 from notify.config.platform import sqlite_file
 from notify.core.kinds import Kind
 from notify.core.message import Envelope
@@ -251,7 +251,7 @@ def test_a_restored_archive_learns_what_was_retried_or_replayed_since(site):
             each.settle()
         site.losses.snapshot()  # waits for the archiver
         site.archiver.stop()
-        note_checkpoint(site.stores.change_sync, site.stores.database)
+        record_checkpoint(site.stores.change_sync, site.stores.database)
         dump.backup(live)
     found = site.losses.recover("--yes")
     site.archiver = site.deployment.archiver()

@@ -552,7 +552,7 @@ def the_topology_is_damaged(stage: Stage) -> list[str]:
         drop(connection)
     # Declaring would note this, but would also repair the damage.
     with Stores(stage.deployment.settings) as stores:
-        stores.queue_losses.note_lost(["notify.webhook.urgent"])
+        stores.queue_losses.mark_lost(["notify.webhook.urgent"])
     stage.hook("busy", Answer(status=503), count=4)
     return [
         "NotifyDelayQueueStuck",

@@ -311,7 +311,7 @@ def test_an_archive_that_lost_its_content_displaces_no_backup(store, monkeypatch
     if loss == "after a backup by 0.5":
         Path("backups/.archive.json").unlink()
         with Stores(load_settings()) as stores:
-            stores.change_sync.note_records_checkpoint(100)
+            stores.change_sync.store_records_checkpoint(100)
     before = contents("backups")
     if loss == "emptied":
         with store.writing() as connection:

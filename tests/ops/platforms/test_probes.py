@@ -62,12 +62,12 @@ def test_a_loop_that_makes_no_round_is_not_live():
     vitals = Vitals(clock=lambda: now)
     now += 1000
     assert (vitals.why_not_live(), vitals.why_not_ready()) == ("", "starting")
-    vitals.note_round()
+    vitals.record_round()
     now += 59
     assert vitals.why_not_live() == ""
     now += 2
     assert vitals.why_not_live() == "stuck for 61 s"
-    vitals.note_round()
+    vitals.record_round()
     assert vitals.why_not_live() == ""
 
 

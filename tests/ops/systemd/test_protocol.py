@@ -115,7 +115,7 @@ NOW = datetime(2027, 3, 1, 9, 0, tzinfo=UTC)
     [
         (Activity(), "consuming"),
         (Activity(sending=3), "consuming; 3 under way"),
-        (Activity(note="restart to use the new log"), "consuming; restart to use the new log"),
+        (Activity(remark="restart to use the new log"), "consuming; restart to use the new log"),
         (Activity(paused="first: breaker open"), "paused since 09:00:00 UTC; first: breaker open"),
         (Activity(broker_error="no answer"), "waiting for RabbitMQ since 09:00:00 UTC; no answer"),
         (

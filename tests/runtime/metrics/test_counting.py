@@ -258,7 +258,7 @@ class Redis:
             raise LedgerUnavailable("Redis: gone")
         return self.health_now
 
-    def note_backlog(self, *_: object) -> None:
+    def record_backlog(self, *_: object) -> None:
         pass
 
     def progress(self, queues: Sequence[str]) -> dict[str, int]:

@@ -8,7 +8,7 @@ from notify.batches.batch import Batch
 from notify.batches.store import BatchStore
 from notify.maintenance.upgrade.leftovers import mask_stored_names
 from notify.stores.archive import DeadLetterStore, PrivacyStore
-from notify.stores.archive.actions import list_actions, note_action
+from notify.stores.archive.actions import list_actions, store_action
 from notify.stores.archive.schema import ACTIONS
 
 
@@ -21,9 +21,9 @@ def test_the_consoles_actions_and_the_commands_are_one_list(archive_url: str) ->
         for name in ("by-console", "by-command"):
             replay = Batch(name=name, source={"replay": {}}, fingerprint="", rate=0, actor="bob")
             batches.add(replay)
-        note_action(store, "Ann", "dead replay", "by-console", "")
-        store.note_reveal("bob", "dead show 1", 1)
-        privacy.note_erasure("sms +491701234567", "eve", 2, {})
+        store_action(store, "Ann", "dead replay", "by-console", "")
+        store.store_reveal("bob", "dead show 1", 1)
+        privacy.record_erasure("sms +491701234567", "eve", 2, {})
 
         first, before = list_actions(store, limit=3)
         second, end = list_actions(store, limit=3, before=before)
@@ -37,7 +37,7 @@ def test_the_consoles_actions_and_the_commands_are_one_list(archive_url: str) ->
         assert list_actions(store, limit=9, actor="ann", subject="by-")[0] == first[2:]
         assert list_actions(store, limit=9, actor="%")[0] == []
 
-        note_action(store, "Ann", "cancel", "order-7", "")
+        store_action(store, "Ann", "cancel", "order-7", "")
         with store.writing() as connection:
             connection.execute(update(ACTIONS).values(at=1))
         assert len(list_actions(store, limit=1, actor="ann")[0]) == 2
@@ -51,7 +51,7 @@ def test_the_entries_of_an_earlier_release_lose_peoples_names(archive_url: str) 
     ]
     with closing(DeadLetterStore(archive_url)) as store:
         for action, detail, _ in entries:
-            note_action(store, "bob", action, "***", f"command line {detail}")
+            store_action(store, "bob", action, "***", f"command line {detail}")
         masked = {f"command line {each}" for *_, each in entries}
         assert {each.detail for each in list_actions(store, limit=9)[0]} == masked
         mask_stored_names(store)

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archiver.changes import note_checkpoint
+from notify.archiver.changes import record_checkpoint
 from notify.archiver.health import is_archive_restored
 from notify.archiver.mover import SMALL_BATCH, move_batch
 from notify.config import load_settings
@@ -40,7 +40,7 @@ def move(stores, *notifications):
 
 def run_jobs(stores):
     update_results(stores.database, 86400)
-    note_checkpoint(stores.change_sync, stores.database)
+    record_checkpoint(stores.change_sync, stores.database)
 
 
 def jobs_with_work(stores):
@@ -85,14 +85,14 @@ def test_a_runs_changes_are_still_judged(stores):
 @pytest.mark.promise
 def test_new_records_do_not_hide_that_the_archive_was_restored(stores):
     checkpoint = read_meta(stores.database)[CHECKPOINT]
-    stores.change_sync.note_records_checkpoint(checkpoint + 1)
+    stores.change_sync.store_records_checkpoint(checkpoint + 1)
     for id in "abc":
         move(stores, sms(id))
     assert read_meta(stores.database)[CHECKPOINT] == checkpoint
     assert is_archive_restored(stores)
 
 
-@pytest.mark.parametrize("failing", ["records_checkpoint", "note_records_checkpoint"])
+@pytest.mark.parametrize("failing", ["records_checkpoint", "store_records_checkpoint"])
 def test_records_move_although_the_checkpoint_in_redis_fails(stores, monkeypatch, failing):
     def refuse(*_):
         raise LedgerUnavailable("Redis is down or full")

@@ -33,7 +33,7 @@ def filled(store: DeadLetterStore, archive_url: str) -> DeadLetterStore:
     many = [dead(f"n-{n}", labels={"team": f"t-{n % 3}", "ünï": "✓"}) for n in range(1203)]
     store.add([*many, raw(b"\x00\xff"), raw(b""), dead("last", reason=Reason.CONFLICT)])
     replayed(store, 2)
-    store.note_reveal("ann", "dead show 2", 1)
+    store.store_reveal("ann", "dead show 2", 1)
     store.purge(Purge(filter=DeadLetterFilter(id="last"), open_before=None, keep=0))
     with closing(BatchStore(archive_url)) as batches:
         batches.add(Batch(name="b", rate=2.5, total=7))
@@ -89,7 +89,7 @@ def test_numbers_of_what_was_deleted_are_not_given_again(
     for each in (filled, target):
         each.add([dead("next")])
     assert target.get("next")[0].seq == filled.get("next")[0].seq == 1207
-    target.note_reveal("ann", "dead show 3", 1)
+    target.store_reveal("ann", "dead show 3", 1)
     assert len(target.reveals(10)) == 2
 
 

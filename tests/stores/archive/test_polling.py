@@ -234,7 +234,7 @@ def test_records_gather_only_under_steady_traffic(moved, receipt_age, later, is_
     gathering.is_over(poll)
     for _ in range(1 + (receipt_age or 0)):
         clock.now += 1
-        gathering.note_move(moved)
+        gathering.record_move(moved)
     clock.now += later
     assert gathering.is_over(poll) is is_over
 
@@ -255,6 +255,6 @@ def test_traffic_is_steady_by_its_average_over_some_seconds(each_second, is_over
     for moved in each_second:
         clock.now += 1
         if moved:
-            gathering.note_move(moved)
+            gathering.record_move(moved)
     poll = SimpleNamespace(archive=SimpleNamespace(last_unmatched_receipt=0), may_have_records=True)
     assert gathering.is_over(poll) is is_over

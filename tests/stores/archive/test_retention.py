@@ -17,7 +17,7 @@ from notify.config import ArchiveSettings, load_settings
 from notify.core.outcomes import Reason
 from notify.runtime.telemetry.jobs import Jobs
 from notify.stores.archive import DeadLetterFilter, DeadLetterStore
-from notify.stores.archive.actions import list_actions, note_action
+from notify.stores.archive.actions import list_actions, store_action
 from notify.stores.archive.database import Database
 from tests.support.archive.dead_letters import dead
 from tests.support.archive.records import sent
@@ -111,9 +111,9 @@ def test_a_purge_deletes_more_in_one_turn_than_the_archiver_writes(records) -> N
 
 def test_the_audit_log_is_purged_only_if_it_has_a_retention(store: DeadLetterStore) -> None:
     later = NOW + 100 * DAY
-    store.note_reveal("ada", "a letter", 1)
+    store.store_reveal("ada", "a letter", 1)
     for subject, at in (("old", NOW), ("new", later)):
-        note_action(store, "ada", "batch pause", subject, "", at)
+        store_action(store, "ada", "batch pause", subject, "", at)
     for values, left in (({}, ["new", "a letter", "old"]), ({"keep_audit": "90d"}, ["new"])):
         retention.purge(store, ArchiveSettings.model_validate(values), later, never)
         entries, _ = list_actions(store, limit=10)

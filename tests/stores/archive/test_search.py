@@ -153,7 +153,7 @@ def test_a_repeated_letter_has_its_labels_once(store: DeadLetterStore) -> None:
 
 
 def test_who_looked_is_noted(store: DeadLetterStore) -> None:
-    store.note_reveal("ann", "dead show 1", 1)
-    store.note_reveal("bob", "dead list", 50)
+    store.store_reveal("ann", "dead show 1", 1)
+    store.store_reveal("bob", "dead list", 50)
     assert [(each.actor, each.letters) for each in store.reveals(10)] == [("bob", 50), ("ann", 1)]
     assert len(store.reveals(1)) == 1

@@ -24,7 +24,7 @@ from notify.stores.archive import DeadLetterStore, PrivacyStore, RecordStore
 from notify.stores.archive.meta import raise_meta, read_meta
 from notify.stores.archive.records import usage
 from notify.stores.archive.records.turns import write_in_turns
-from notify.stores.archive.records.usage_gaps import Gap, note_gaps, note_restore, read_gaps
+from notify.stores.archive.records.usage_gaps import Gap, read_gaps, record_gaps, record_restore
 from notify.stores.archive.records.writing import save_records
 from tests.support.archive.dead_letters import NOW, dead
 from tests.support.archive.records import DAY, sent
@@ -198,10 +198,10 @@ def test_divided_writers_commit_nothing_behind_the_cursor(records):
 def test_a_change_after_a_restore_does_not_hide_the_recovered_messages(records):
     records.add([sent("kept"), unsent("waited", day=1)])
     raise_meta(records, {CHECKPOINT: read_meta(records)[LAST_RECORD]})
-    note_restore(records, NOW + 4 * DAY)
+    record_restore(records, NOW + 4 * DAY)
     waited = sent("waited", day=3, created_at=NOW + DAY)
     records.add([waited, sent("later", day=2, channel="", recipient_key="")])
-    note_restore(records, NOW + 4 * DAY)
+    record_restore(records, NOW + 4 * DAY)
     assert sums(records) == {"sms": (2, 2, 2), "": (1, 0, 0)}
 
 
@@ -209,7 +209,7 @@ def test_after_a_restore_the_ledger_adds_only_what_followed_the_backup(records):
     records.add([sent("erased"), sent("kept", day=1)])
     raise_meta(records, {CHECKPOINT: read_meta(records)[LAST_RECORD]})
     PrivacyStore(records).erase_records([sent().recipient_key], ["erased"])
-    note_restore(records, NOW + 3 * DAY)
+    record_restore(records, NOW + 3 * DAY)
     bare = {"channel": "", "recipient_key": ""}
     records.add([sent("erased", **bare), sent("later", day=2, **bare)])
     assert sums(records) == {"sms": (2, 2, 2), "": (1, 0, 0)}
@@ -219,15 +219,15 @@ def test_after_a_restore_the_ledger_adds_only_what_followed_the_backup(records):
 def test_gaps_have_their_days(records):
     records.add([sent()])
     for day in 0, 6:
-        note_gaps(records, NOW + day * DAY, WEEK, 0)
+        record_gaps(records, NOW + day * DAY, WEEK, 0)
     assert gaps(records) == {}
-    note_gaps(records, NOW + 8 * DAY, WEEK, 5)
+    record_gaps(records, NOW + 8 * DAY, WEEK, 5)
     for day, dropped in (9, None), (10, 5), (11, 0):  # A shard is down, and then Redis is new.
-        note_gaps(records, NOW + day * DAY, WEEK, dropped)
-    note_gaps(records, NOW + 12 * DAY, 0, 0)
-    note_gaps(records, NOW + 30 * DAY, WEEK, 0)
+        record_gaps(records, NOW + day * DAY, WEEK, dropped)
+    record_gaps(records, NOW + 12 * DAY, 0, 0)
+    record_gaps(records, NOW + 30 * DAY, WEEK, 0)
     catch_up(records)
-    note_gaps(records, NOW + 60 * DAY, WEEK, 0)
+    record_gaps(records, NOW + 60 * DAY, WEEK, 0)
     assert gaps(records) == {Gap.DROPPED: (6, 8), Gap.NOT_KEPT: (11, 12), Gap.EXPIRED: (12, 23)}
 
 
@@ -236,7 +236,7 @@ def test_an_upgrade_counts_the_records_that_are_left_and_says_so(records):
     with records.writing() as connection:
         connection.exec_driver_sql("ALTER TABLE notifications DROP COLUMN segments")
     records.create()
-    note_gaps(records, NOW, WEEK, 9)
+    record_gaps(records, NOW, WEEK, 9)
     assert sums(records) == {"sms": (1, 1, 1)}
     assert gaps(records) == {Gap.EXPIRED: (-441, -7)}
 

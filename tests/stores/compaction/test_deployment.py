@@ -89,7 +89,7 @@ def test_only_what_the_archive_has_had_for_long_enough_is_compacted(deployment, 
         return [id for id in ("early", "late", "unarchived") if is_compacted(stores, id)]
 
     # The cursor of another archive starts over.
-    stores.ledger.compaction.note_cursor("999999")
+    stores.ledger.compaction.record_cursor("999999")
     assert compacted_at(datetime.now(UTC)) == []
     assert compacted_at(times[0] + timedelta(hours=1)) == ["early"]
     assert compacted_at(times[0] + timedelta(days=1)) == ["early", "late"]

@@ -205,7 +205,7 @@ def test_two_prefixes_are_two_ledgers(driver: LedgerDriver, servers: Any) -> Non
 
 
 def test_progress_is_kept_for_a_while(driver: LedgerDriver) -> None:
-    driver.ledger.note_progress("notify.sms.normal", 1_700_000_000)
+    driver.ledger.record_progress("notify.sms.normal", 1_700_000_000)
     assert driver.ledger.progress(["notify.sms.normal", "other"]) == {
         "notify.sms.normal": 1_700_000_000
     }

@@ -38,7 +38,7 @@ def borrow(servers, monkeypatch):
         with pool.lend(servers, TOPOLOGY) as loan:
             rabbit = Rabbit(loan.vhost.url)
             rabbit.declare()
-            loan.note_declared()
+            loan.record_declared()
             yield rabbit
 
     with closing(vhost_pool.VhostPool()) as pool:

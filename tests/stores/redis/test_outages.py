@@ -28,7 +28,7 @@ WRITES: dict[str, Callable[[LedgerDriver], object]] = {
     "settle dead": lambda driver: driver.record(CLAIM, "dead"),
     "replay": lambda driver: driver.replay(2),
     "probe": lambda driver: driver.ledger.probe(),
-    "note_progress": lambda driver: driver.ledger.note_progress("q", 1),
+    "record_progress": lambda driver: driver.ledger.record_progress("q", 1),
 }
 READS: dict[str, Callable[[LedgerDriver], object]] = {
     "clear": lambda driver: driver.ledger.mark_published(ID, 1, 1),

@@ -167,7 +167,7 @@ def test_nothing_is_granted_while_consent_is_lost(site):
     stores = site.stores()
     driver = site.driver(stores)
     claim = partial(stores.ledger.claim, driver.envelope(), terms=TERMS, may_wait=True)
-    stores.ledger.restore.note(7, 0)
+    stores.ledger.restore.remember(7, 0)
     assert [claim("first"), claim("second")] == [OnHold()] * 2
     stores.ledger.restore.end_wait("ada")
     assert not stores.ledger.restore.check()

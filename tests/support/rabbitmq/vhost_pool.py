@@ -32,7 +32,7 @@ _FAILURES = (amqp.AMQPError, OSError)  # Those of requests are among the latter.
 
 @dataclass(kw_only=True)
 class Loan:
-    """A virtual host of the pool. It returns there only if ``note_declared`` was called."""
+    """A virtual host of the pool. It returns there only if ``record_declared`` was called."""
 
     vhost: Vhost
     topology: Topology
@@ -40,7 +40,7 @@ class Loan:
     declared: dict[str, Any] | None = None
     returned_at: float = 0.0
 
-    def note_declared(self) -> None:
+    def record_declared(self) -> None:
         """Call this once the topology is declared, and before the test can change it."""
         self.declared = self.declared or _definitions(self.vhost)
 

@@ -151,7 +151,7 @@ def _until_email_is_sent(cell):
 
 
 def _bounce(cell):
-    cell.site.stores.runs.note_receipts([(cell.run, f"{cell.run}:email", False)])
+    cell.site.stores.runs.remember_receipts([(cell.run, f"{cell.run}:email", False)])
 
 
 def _sleep_and_send(cell):

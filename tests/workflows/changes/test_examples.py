@@ -222,7 +222,7 @@ def test_a_waiting_run_follows_an_edit_of_its_steps(site):
         site.config, workflow, 'steps = [{ send = ["email"] }]', files={"subject.txt": "New"}
     )
     time.sleep(1.1)  # a worker reads the files once a second
-    site.stores.runs.note_receipts([(who.run, f"{who.run}:sms", False)])
+    site.stores.runs.remember_receipts([(who.run, f"{who.run}:sms", False)])
     assert site.sandbox.wait_for(1, 60, who.email)[0].subject == "New"
 
 

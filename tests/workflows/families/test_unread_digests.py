@@ -38,7 +38,7 @@ class Case:
     def finish(self):
         self.site.sandbox.script(self.who.sms, Answer(receipts="none"))
         self.site.until_state(self.sms, "sent")
-        self.site.stores.runs.note_receipts([(self.digest, self.sms, False)])
+        self.site.stores.runs.remember_receipts([(self.digest, self.sms, False)])
         (email,) = eventually(lambda: listed(self.site, self.who), "the email", 60)
         return [each.body for each in self.site.accepted(self.who.sms)], email
 

@@ -100,7 +100,7 @@ def test_a_receipt_that_is_in_redis_before_the_next_step_is_fixed_ends_the_run(s
     site.until_state(f"{who.run}:sms", "sent")
 
     def receipt():
-        site.stores.runs.note_receipts([(who.run, f"{who.run}:sms", True)])
+        site.stores.runs.remember_receipts([(who.run, f"{who.run}:sms", True)])
 
     outcome, messages = evaluate(site, run, later=timedelta(hours=2), after_reading=receipt)
     assert (outcome, "email" in messages) == (Routed(), False)
@@ -115,7 +115,7 @@ def test_a_receipt_that_comes_after_the_next_step_is_fixed_drops_its_message(sit
     site.until_state(f"{who.run}:sms", "sent")
     with patch.object(Router, "_publish", side_effect=[None, Death]), pytest.raises(Death):
         evaluate(site, run, later=timedelta(hours=2))
-    site.stores.runs.note_receipts([(who.run, f"{who.run}:sms", True)])
+    site.stores.runs.remember_receipts([(who.run, f"{who.run}:sms", True)])
 
     assert evaluate(site, run, later=timedelta(hours=2)) == (Routed(), ["sms", "email"])
     assert site.until_archived(f"{who.run}:email", "skipped").reason == "already_delivered"
@@ -143,7 +143,7 @@ def test_a_step_that_redis_has_lost_is_worked_out_again_with_the_same_ids(site):
     assert site.stores.runs.erase([who.run]) == 1
     step = eventually(lambda: site.stores.runs.get(who.run).current, "the step")
     assert [*step.messages] == [f"{who.run}:sms"]
-    site.stores.runs.note_receipts([(who.run, f"{who.run}:sms", True)])
+    site.stores.runs.remember_receipts([(who.run, f"{who.run}:sms", True)])
     site.until_state(who.run, "routed")
     assert (len(site.sandbox.received(who.sms)), site.sandbox.received(who.email)) == (1, [])
 

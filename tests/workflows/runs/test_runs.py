@@ -282,7 +282,7 @@ def test_an_address_that_changes_during_a_wait_is_used(site):
     site.send(who, site.workflow(sms_then_email("delivered")))
     site.until_state(f"{who.run}:sms", "sent")
     site.people.update(who.id, email=moved.email)
-    site.stores.runs.note_receipts([(who.run, f"{who.run}:sms", False)])
+    site.stores.runs.remember_receipts([(who.run, f"{who.run}:sms", False)])
     site.until_state(f"{who.run}:email", "sent")
     assert (len(site.accepted(moved.email)), site.sandbox.received(who.email)) == (1, [])
 
@@ -298,7 +298,7 @@ def test_copies_of_a_run_and_early_retries_send_each_message_once(site):
     cli(site, "retry", "--yes")
     eventually(lambda: site.ledger.record(who.run).attempt > before + 1, "more evaluations")
     assert site.ledger.record(f"{who.run}:email") is None
-    site.stores.runs.note_receipts([(who.run, f"{who.run}:sms", False)])
+    site.stores.runs.remember_receipts([(who.run, f"{who.run}:sms", False)])
     run = site.until_archived(who.run, "routed")
     site.until_state(f"{who.run}:email", "sent")
     assert [detail for kind, detail in events(run) if kind == "message"] == ["sms", "email"]

@@ -93,7 +93,7 @@ def test_a_step_that_may_have_been_sent_before_a_restore_is_not_sent_again(site,
     ada, bo = site.someone(), site.someone()
     name = write_sequence(site.config, 'one after = "1h"', 'two after = "9h"; role = "b"')
     stepped.start(id, name, ada, "--role", f"b={bo.id}")
-    stepped.schedules.note_uncovered(stepped.weeks.now() + timedelta(hours=5))
+    stepped.schedules.record_uncovered(stepped.weeks.now() + timedelta(hours=5))
     try:
         stepped.work(hours=10)
     finally:

@@ -65,7 +65,7 @@ def test_a_rendered_message_is_sent_unchanged_and_the_next_step_lacks_the_item(s
     case.remove(way, 3)
     site.sandbox.script(case.who.sms, Answer(receipts="none"))
     site.until_state(case.sms, "sent")
-    site.stores.runs.note_receipts([(case.digest, case.sms, False)])
+    site.stores.runs.remember_receipts([(case.digest, case.sms, False)])
 
     assert eventually(lambda: listed(site, case.who), "the email", 60) == [[1, 2]]
     assert [each.body for each in site.accepted(case.who.sms)] == ["3 of 3"]

@@ -113,7 +113,7 @@ def test_small_broadcasts_add_up_for_their_sender_while_they_wait(notify):
 def test_runs_count_before_they_have_reached_their_queue(notify):
     fairness, route = Fairness(notify.stores), ("person", "email")
     assert [fairness.admit_audience("shop:", route, 30) for _ in range(2)] == [True, False]
-    fairness.note_published(route, 30)
+    fairness.mark_counted(route, 30)
     assert fairness.admit_audience("shop:", route, 30)
 
 

@@ -136,7 +136,7 @@ def test_an_item_can_be_cancelled_between_the_steps_of_its_digest(site):
     first, _, digest = digest_of_two(site, who, site.workflow(f"{DIGEST}\n{steps}", files=files))
     site.until_state(f"{digest}:email", "sent")
     site.light.cancel(run_of(first, who.id))
-    site.stores.runs.note_receipts([(digest, f"{digest}:email", False)])
+    site.stores.runs.remember_receipts([(digest, f"{digest}:email", False)])
     site.until_state(f"{digest}:sms", "sent")
     assert [each.body for each in site.accepted(who.sms)] == ["b"]
     site.light.cancel(run_of(first, who.id))
@@ -169,7 +169,7 @@ def test_a_person_with_the_placeholder_as_their_id_owns_no_broadcast(site, topic
     assert [each["id"] for each in theirs["records"] + theirs["dead_letters"]] == [own, own]
     assert theirs["schedules"] == []
     site.light.erase_person(AUDIENCE_RECIPIENT)
-    site.stores.erasures.note_checked(0)
+    site.stores.erasures.mark_checked(0)
     eventually(site.stores.erasures.checked, "the archiver has checked the letters again")
     assert site.light.broadcast_status(scheduled).state == "scheduled"
     assert site.stores.dead_letters.get(dead)

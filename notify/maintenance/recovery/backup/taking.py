@@ -55,11 +55,11 @@ def take_backup(request: BackupRequest, warn: Callable[[str], None]) -> Path:
     settings = load_settings(request.config)
     with Stores(settings) as stores:
         last = BackupTime(stores.redis, prefix=settings.redis.prefix)
-        (last.forget if request.no_alert else last.note_attempt)()
+        (last.forget if request.no_alert else last.record_attempt)()
         folder = _write_backup(stores, request, warn)
         if not request.no_alert:
             with suppress(LedgerUnavailable):  # The backup is complete all the same.
-                last.note_success()
+                last.record_success()
     return folder
 
 

@@ -19,7 +19,7 @@ from notify.stores.archive.letters.search import DeadLetterFilter, Search
 from notify.stores.archive.records.writing import lock_records
 from notify.stores.archive.schema import DEAD_LETTERS, REPLAY_LETTERS
 
-DISMISSED_NOTE: Final = "it was dismissed before its turn"
+DISMISSED_REMARK: Final = "it was dismissed before its turn"
 _PAGE_SIZE: Final = 500
 _LOCK: Final = 0x6E6F7471  # any number that is only ours
 _REPLAYS: Final = REPLAY_LETTERS.c
@@ -93,7 +93,7 @@ def dismiss(archive: Database, wanted: DeadLetterFilter | Sequence[int]) -> int:
             closed = connection.scalars(change.returning(columns.seq)).all()
             left_out = update(REPLAY_LETTERS).where(_REPLAYS.dead_seq.in_(closed), _WAITS)
             at = micros(site_now())
-            connection.execute(left_out.values(result=DISMISSED, note=DISMISSED_NOTE, at=at))
+            connection.execute(left_out.values(result=DISMISSED, note=DISMISSED_REMARK, at=at))
             dismissed += len(closed)
     return dismissed
 

@@ -34,7 +34,7 @@ from notify.stores.archive.letters.rows import (
     to_rows,
 )
 from notify.stores.archive.letters.search import DeadLetterFilter, Search, count_by
-from notify.stores.archive.records.results import note_conflicts
+from notify.stores.archive.records.results import record_conflicts
 from notify.stores.archive.records.rows import record_of_letter
 from notify.stores.archive.records.writing import (
     delete_records_of_letters,
@@ -140,7 +140,7 @@ class DeadLetterStore(Database):
                 letters = [e for key, e in zip(keys, letters, strict=True) if key not in erased]
             records = filter(None, map(record_of_letter, letters))
             save_records(connection, records, self.subscriptions, self.sharing)
-            note_conflicts(connection, letters)
+            record_conflicts(connection, letters)
         return len(new)
 
     def find(self, wanted: DeadLetterFilter) -> list[ArchivedLetter]:
@@ -240,7 +240,7 @@ class DeadLetterStore(Database):
             if len(locked) < _PAGE_SIZE or stop():
                 return deleted
 
-    def note_reveal(self, actor: str, what: str, letters: int) -> None:
+    def store_reveal(self, actor: str, what: str, letters: int) -> None:
         """Records that personal data is about to be shown. ``what`` must not contain any."""
         now = micros(datetime.now(UTC))
         what = without_api_keys(what)

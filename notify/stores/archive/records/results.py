@@ -82,13 +82,13 @@ def preview_results(
     return judged, bool(meta.get(_UNFILLED))
 
 
-def note_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> None:
+def record_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> None:
     """Counts it as a change of a run that its message's id was taken, which leaves no record."""
     conflicts = (each for each in letters if each.reason == Reason.CONFLICT)
-    note_changed_runs(connection, (each.labels for each in conflicts))
+    mark_runs_changed(connection, (each.labels for each in conflicts))
 
 
-def note_changed_runs(connection: Connection, messages: Iterable[Mapping[str, str]]) -> None:
+def mark_runs_changed(connection: Connection, messages: Iterable[Mapping[str, str]]) -> None:
     """Counts the runs of the messages with these labels as changed, so that they are judged."""
     if runs := {clean(id) for labels in messages if (id := InternalLabels(labels).run)}:
         query = select(_RECORDS.seq, _RECORDS.latest).where(among(connection, _RECORDS.id, runs))

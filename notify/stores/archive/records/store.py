@@ -19,7 +19,7 @@ from notify.stores.archive.database import Database, among
 from notify.stores.archive.receipts import DueReceipt, Stray, other_senders, receipt_from_row
 from notify.stores.archive.records import second_tries, sums
 from notify.stores.archive.records.purging import purge_records
-from notify.stores.archive.records.results import note_changed_runs
+from notify.stores.archive.records.results import mark_runs_changed
 from notify.stores.archive.records.rows import record_from_row
 from notify.stores.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.stores.archive.records.sums import (
@@ -79,7 +79,7 @@ class RecordStore(Database):
         with self.writing() as connection:
             lock_records(connection)
             second_tries.clear_deadlines(connection, [each.id for each in records])
-            note_changed_runs(connection, (each.labels for each in records))
+            mark_runs_changed(connection, (each.labels for each in records))
 
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
         """Returns the receipts of those notifications that have any, oldest first."""

@@ -41,7 +41,7 @@ class Gap(StrEnum):
 _Spans = Mapping[Gap, tuple[datetime, datetime]]
 
 
-def note_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int | None) -> None:
+def record_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int | None) -> None:
     """Stores the gaps since the last call. Without any, it writes only once an hour.
 
     ``dropped`` is the ledger's count of dropped records, or None if that is unknown.
@@ -62,7 +62,7 @@ def note_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int |
         _store(connection, spans, {_CHECKED: micros(now), _DROPPED: dropped})
 
 
-def note_restore(archive: Database, now: datetime, restored_at: datetime | None = None) -> None:
+def record_restore(archive: Database, now: datetime, restored_at: datetime | None = None) -> None:
     """Stores the gap since a restored archive's backup. Call it before its checkpoint moves.
 
     Only a record that has not changed since the checkpoint tells the backup's time. If Redis was

@@ -304,7 +304,7 @@ def test_a_reply_for_an_unknown_callback_goes_to_no_other_provider(site, number)
 
 def test_recovery_warns_of_the_replies_on_a_lost_queue(site):
     assert "SMS replies" not in site.cli("recover").stdout
-    site.stores.queue_losses.note_lost({REPLIES})
+    site.stores.queue_losses.mark_lost({REPLIES})
     assert "SMS replies" in site.cli("recover").stdout
 
 

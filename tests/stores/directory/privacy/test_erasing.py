@@ -233,7 +233,7 @@ def test_a_number_that_is_a_number(store: DeadLetterStore, run: Erase) -> None:
     store.add([other()])
     digits = NUMBER.removeprefix("+")
     for what in (digits, f'{{"to": [{digits}], "n": 1, "x": true}}'):
-        store.note_reveal("ann", what, 1)
+        store.store_reveal("ann", what, 1)
     assert run().counts["texts: reveals"] == 2
     assert [each.what for each in store.reveals(9)] == [
         '{"to":["[erased]"],"n":1,"x":true}',
@@ -245,7 +245,7 @@ def test_texts_beside_the_letters(
     archive_url: str, store: DeadLetterStore, run: Erase, data: PersonalData
 ) -> None:
     store.add([theirs(), other()])
-    store.note_reveal("ann", f"dead list --recipient {NUMBER}", 1)
+    store.store_reveal("ann", f"dead list --recipient {NUMBER}", 1)
     source = {"replay": {"wanted": {"text": "é 0151 12345678"}}}
     with closing(BatchStore(archive_url)) as batches:
         batches.add(Batch(name="r", source=source, corrections={"recipient": NUMBER}))

@@ -302,10 +302,10 @@ SEQUENCE_MUTANTS = {
     ),
     "an-ending-is-noted-first": Mutant(
         "notify.operations.sequences.ending",
-        "    facts = {",
+        "    details = {",
         "    first = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by, how=how)\n"
         '    stores.sequences.end(plan, "acknowledged", first)\n'
-        "    facts = {",
+        "    details = {",
     ),
     "an-acknowledgement-stops-every-step": Mutant(
         "notify.operations.sequences.ending", "or not each.even_if_acknowledged", "or True"

@@ -121,7 +121,7 @@ _INDIRECT = {
 }
 # Keys that are built on another key, which the patterns below do not follow.
 _DERIVED = [
-    ("a:", r'_keys\(\s*account,([^)]*)\)|name = (f"quota)', "stores/limits/limits.py"),
+    ("a:", r'_keys\(\s*provider_ref,([^)]*)\)|name = (f"quota)', "stores/limits/limits.py"),
     ("addresses", r"index \.\. '(:[a-z]+)'", "stores/directory/addresses.py"),
     ("beat::", r"\.\. '(failures)'", "schedules/"),
     ("beat:", r'"(:[a-z0-9-]+)"', "stores/ledger/old_schedule_keys.py"),

@@ -48,8 +48,8 @@ def acknowledge(
     is_covered = check_acknowledgeable(plan, stores, schedules).state is SequenceState.CANCELLED
     if plan.acknowledged:
         return plan
-    report = {"how": how, "by": by, "step": step, "reply": reply}
-    plan = _end(plan, "acknowledged", ACKNOWLEDGEMENT, stores, schedules, is_covered, **report)
+    details = {"how": how, "by": by, "step": step, "reply": reply}
+    plan = _end(plan, "acknowledged", ACKNOWLEDGEMENT, stores, schedules, is_covered, **details)
     if not plan.acknowledged:
         raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
     return plan

@@ -123,7 +123,7 @@ def test_one_of_0_4_reaches_the_archive_even_if_prepare_is_skipped(deployment, c
             ChangeKeeper(stores.change_sync, stores.database, archiver=False).catch_up()
         else:
             deployment.archiver()
-        logged = select(CONSENT_CHANGES.c.subject)
+        logged = select(CHANGE_LOG.c.subject)
         eventually(lambda: (subject,) in stores.database.query(logged), "it is archived")
 
 

@@ -56,7 +56,7 @@ class ReplayWindow:
         )
 
     def record_error(self, number: int, error: NotifyError) -> None:
-        """Notes that publishing has failed. After a temporary error, the letter stays taken."""
+        """Records that publishing has failed. After a temporary error, the letter stays taken."""
         self._errors[number] = error
         if not isinstance(error, TEMPORARY):
             # Released: the next replay takes the letter as the same generation.

@@ -124,7 +124,7 @@ class StepPublisher:
         return True
 
     def record_postponed(self, envelope: Envelope, seconds: int) -> None:
-        """Notes where an unclaimed message waits, so that it is not listed as possibly lost."""
+        """Records where an unclaimed message waits, so that it is not listed as possibly lost."""
         queues = work_queue(*envelope.queue), delay_queue(envelope.notification.priority, seconds)
         if (now := time.monotonic()) >= self._next_notes.get(queues, 0.0):
             self._next_notes[queues] = now + _RECORD_EVERY

@@ -137,7 +137,7 @@ class Fairness:
             return True
 
     def mark_counted(self, route: QueueRoute, size: int) -> None:
-        """Notes that RabbitMQ now counts the runs that ``admit_audience`` has let stay."""
+        """Records that RabbitMQ now counts the runs that ``admit_audience`` has let stay."""
         backlog = self._backlog(route)
         with backlog.lock:
             backlog.unpublished -= size

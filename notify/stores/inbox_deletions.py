@@ -58,7 +58,7 @@ class InboxDeletions:
         retention: float = DEFAULT_RETENTION,
         sent: Mapping[str, datetime] | None = None,
     ) -> None:
-        """Notes the deletion of these items for ``keep`` seconds.
+        """Records the deletion of these items for ``keep`` seconds.
 
         An id is new again ``retention`` seconds after its item was ``sent``, by default now.
         """
@@ -86,7 +86,7 @@ class InboxDeletions:
         ]
 
     def begin(self, id: str, *, keep: float) -> None:
-        """Notes that the items of a run, a digest or a broadcast are withdrawn."""
+        """Records that the items of a run, a digest or a broadcast are withdrawn."""
         keys = self._key(_SENDER, id), self._unfinished
         self._replication.confirm(self._prefix, _BEGIN.command(keys, (id, int(keep))))
 

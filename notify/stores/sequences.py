@@ -83,7 +83,7 @@ class SequencePlans:
         return [each.reply for each in added]
 
     def end(self, plan: SequencePlan, kind: EndingKind, ending: SequenceEnding) -> SequencePlan:
-        """Notes an ending, unless the plan has one of this kind or is cancelled.
+        """Records an ending, unless the plan has one of this kind or is cancelled.
 
         Returns the plan that is stored.
         """

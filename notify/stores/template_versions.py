@@ -59,7 +59,7 @@ class TemplateVersions:
         return versions.reply
 
     def record_file(self, file_hash: str, version: str) -> None:
-        """Notes that a batch of this file has begun with this version."""
+        """Records that a batch of this file has begun with this version."""
         key = self._file_key(file_hash)
         commands = Command[int]("SADD", key, version), Command[int]("EXPIRE", key, _KEPT)
         self._replication.confirm(self._prefix, *commands)

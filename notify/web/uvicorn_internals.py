@@ -99,7 +99,7 @@ class BoundedProtocol(HttpToolsProtocol):
         return self.parser.should_upgrade() and any(name == b"upgrade" for name, _ in self.headers)
 
     def _unsupported_upgrade_warning(self) -> None:
-        """Notes where the parser has stopped. uvicorn calls this while it handles that error."""
+        """Records where the parser has stopped. uvicorn calls this while it handles that error."""
         if (error := sys.exception()) and self._offers_upgrade():
             self._upgrade_at = error.args[0]
 

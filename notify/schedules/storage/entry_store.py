@@ -439,7 +439,7 @@ class EntryStore:
         return (holder.reply or "").partition(":")[0]
 
     def record_uncovered(self, until: datetime) -> None:
-        """Notes that neither Redis nor the archive may know what was fired before this time."""
+        """Records that neither Redis nor the archive may know what was fired before this time."""
         self._shared.execute(Command("SET", f"{self.prefix}:uncovered", repr(until.timestamp())))
 
     def uncovered_until(self) -> datetime:

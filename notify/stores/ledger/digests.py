@@ -290,7 +290,7 @@ class DigestStore:
         )
 
     def mark_read(self, run_ids: Collection[str]) -> None:
-        """Notes that these runs' inbox items were read. A run that is in no digest is ignored."""
+        """Records that these runs' inbox items were read. A run that is in no digest is ignored."""
         marked: Command[None] = scripts.MARK_READ.command((), (self._prefix, *run_ids))
         self._replication.confirm(self._prefix, marked)
 

@@ -67,7 +67,7 @@ class FamilyNotes(LedgerBase):
         return None if first.reply in ([], [UNKNOWN_MEMBER]) else page.reply
 
     def mark_repeated(self, ids: Iterable[str]) -> None:
-        """Notes that lost notifications are queued again, so that a second loss is reported."""
+        """Records that lost notifications are queued again, so that a second loss is reported."""
         commands: list[Command[Any]] = [
             partition.own(_MARK_REPEATED.command([partition.key(id)]))
             for partition, own in self.partitions.group(ids).items()

@@ -29,7 +29,7 @@ class QueueNotes(LedgerBase):
         return {q: int(v) for q, v in zip(queues, values, strict=True) if v is not None}
 
     def record_pause(self, queue: str, reason: str) -> None:
-        """Notes for some seconds why a worker has paused ``queue``; "" when it resumes."""
+        """Records for some seconds why a worker has paused ``queue``; "" when it resumes."""
         with translated(self._redis.client):
             self._redis.client.set(f"{self._prefix}:paused:{queue}", reason, ex=_PAUSE_KEPT)
 
@@ -40,7 +40,7 @@ class QueueNotes(LedgerBase):
         return {q: str(reason) for q, reason in zip(queues, reasons, strict=True) if reason}
 
     def record_postponed(self, queue: str, delay_queue: str, seconds: int) -> None:
-        """Notes that an unclaimed message of ``queue`` waits in a delay queue for so long."""
+        """Records that an unclaimed message of ``queue`` waits in a delay queue for so long."""
         key, kept = self._postponed(queue, delay_queue), seconds + LATE_RETURN.seconds
         self._redis.execute(Command[str]("SET", key, 1, "EX", kept))
 
@@ -54,7 +54,7 @@ class QueueNotes(LedgerBase):
         return f"{self._prefix}:queues:postponed:{queue}:{delay_queue}"
 
     def record_saturation(self, queue: str, concurrency: int) -> None:
-        """Notes for some seconds that only a worker's ``concurrency`` limits a queue's rate."""
+        """Records for some seconds that only a worker's ``concurrency`` limits a queue's rate."""
         with translated(self._redis.client):
             key = f"{self._prefix}:queues:saturated:{queue}"
             self._redis.client.set(key, concurrency, ex=_PAUSE_KEPT)
@@ -68,7 +68,7 @@ class QueueNotes(LedgerBase):
         return {q: int(each) for q, each in zip(queues, found, strict=True) if each}
 
     def record_backlog(self, messages: int, at: datetime) -> None:
-        """Notes how many messages wait. The highest number of each quarter hour is kept, in a key
+        """Records how many messages wait. The highest number of each quarter hour is kept, in a key
         for each day that expires after two more."""
         second = int(at.timestamp())
         key = f"{self._prefix}:backlog:{second // 86400}"

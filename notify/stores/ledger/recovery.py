@@ -108,7 +108,7 @@ class RecoverySteps(LedgerBase):
         self.partitions.confirm(partition, scripts.REOPEN_LOST.command([partition.key(id)]))
 
     def mark_incomplete(self, ids: Collection[str], kept: float) -> None:
-        """Notes that these parents have lost a descendant, for the responses to their repeats."""
+        """Records that these parents have lost a descendant, for the responses to their repeats."""
         keys = (incomplete_key(self._prefix, id) for id in ids)
         if ids:
             self._redis.execute(
@@ -116,7 +116,7 @@ class RecoverySteps(LedgerBase):
             )
 
     def mark_loss(self, partitions: Iterable[Partition]) -> None:
-        """Notes that these partitions, or the main Redis, may have lost any write until now."""
+        """Records that these partitions, or the main Redis, may have lost any write until now."""
         for each in partitions:
             self.partitions.confirm(each, scripts.MARK_LOSS.command([each.marker]))
 

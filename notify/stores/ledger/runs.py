@@ -227,11 +227,11 @@ class Runs:
         return _read_state(command.reply, known=written)
 
     def remember_receipts(self, receipts: Iterable[tuple[str, str, bool]]) -> None:
-        """Notes for each run id and message id whether that message was delivered."""
+        """Records for each run id and message id whether that message was delivered."""
         self._mark([(run, _RECEIPT + id, int(delivered)) for run, id, delivered in receipts])
 
     def mark_read(self, run_ids: Iterable[str]) -> None:
-        """Notes that the inbox items of these runs were read. A run without a hash is ignored."""
+        """Records that the inbox items of these runs were read. A run without a hash is ignored."""
         self._mark([(run, _READ, 1) for run in run_ids])
 
     def delete_command(self, run_id: str, *, keep_marks: bool = False) -> Command[int]:

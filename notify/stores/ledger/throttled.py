@@ -106,7 +106,7 @@ class WaitNotes:
         self._prefix = prefix
 
     def record(self, envelope: Envelope, now: datetime, seconds: float) -> None:
-        """Notes that the throttle delays a notification for so many seconds."""
+        """Records that the throttle delays a notification for so many seconds."""
         self._redis.run(_RECORD, *self._writing(envelope, now, seconds, by_throttle=True))
 
     def record_wait(self, envelope: Envelope, now: datetime, seconds: float) -> bool:

@@ -100,7 +100,7 @@ class QueueLossNotes:
             self._redis.execute(Command[int]("HSET", self._identities, *pairs))
 
     def mark_lost(self, queues: Collection[str]) -> None:
-        """Notes that these queues have none of the messages that were published until now."""
+        """Records that these queues have none of the messages that were published until now."""
         self._redis.run(_RECORD, [self._recreated], [*queues])
 
     def mark_lost_at(self, times: Mapping[str, datetime]) -> None:

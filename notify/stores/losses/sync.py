@@ -114,7 +114,7 @@ class ChangeSync:
         return _READ.command(self._keys, [limit], _read_page, read_only=True)
 
     def adopt_archive(self, archived: Mapping[str, int]) -> None:
-        """Notes the identity of the archive with these rows of ``meta``."""
+        """Records the identity of the archive with these rows of ``meta``."""
         history = int(has_history(archived)), archived[LAST_RECORD]
         arguments = archived[IDENTITY], secrets.token_hex(8), *history
         self._redis.run(ADOPT_ARCHIVE, self._keys[1:], arguments)
@@ -171,7 +171,7 @@ class ChangeSync:
     # Copying what Redis has and the archive lacks.
 
     def request_recopy(self, wanted: bool) -> None:
-        """Notes that everything has to be compared with the archive, or that this is done."""
+        """Records that everything has to be compared with the archive, or that this is done."""
         state = self._keys[1]
         arguments = ("HSET", state, "recopy", 1) if wanted else ("HDEL", state, "recopy")
         self._redis.execute(Command[int](*arguments))

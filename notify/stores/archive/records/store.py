@@ -75,7 +75,7 @@ class RecordStore(Database):
             return second_tries.read_awaiting(connection, after, limit)
 
     def end_second_tries(self, records: Collection[NotificationRecord]) -> None:
-        """Notes that no second try follows these records, and has their runs judged again."""
+        """Records that no second try follows these records, and has their runs judged again."""
         with self.writing() as connection:
             lock_records(connection)
             second_tries.clear_deadlines(connection, [each.id for each in records])

@@ -71,7 +71,7 @@ class WriteTurn:
         self._earlier = [*map(_key, range(_first_block(counter), block))]
 
     def advance(self, change: int) -> None:
-        """Notes the last number, before any row gets it."""
+        """Records the last number, before any row gets it."""
         if change > self._start + _BLOCK:
             raise NeedsAllPartitions
         self.change = change

@@ -1,4 +1,4 @@
-"""A worker's decisions about second tries: which messages get a copy, and who may send one.
+"""A worker's decisions about second tries: which messages get one, who may send it, and its end.
 
 ``core.lifecycle.second_tries`` explains the mechanism.
 """
@@ -11,9 +11,11 @@ from notify.config.channels import PhoneSettings
 from notify.core.lifecycle.second_tries import deadline, is_eligible, second_envelope
 from notify.core.message import Envelope
 from notify.core.notification import Notification
+from notify.core.outcomes import Accepted, DeliveryFailure, Outcome, Reason
 from notify.delivery.own_accounts import OwnAccounts
 from notify.delivery.providers import Providers
 from notify.providers.template_choice import lacks_template_entry
+from notify.stores.ledger import NextStep
 from notify.stores.ledger.second_tries import SecondTry
 
 
@@ -60,3 +62,17 @@ class SecondTryRule:
         if message.provider_template is None:
             return []
         return [each.name for each in self._configured if lacks_template_entry(each, message)]
+
+
+def ends_second_try_unsent(envelope: Envelope, last: Outcome, step: NextStep) -> bool:
+    """Whether a second try ends, and certainly was not sent. It then needs no dead letter."""
+    if step.do != "dead" or not envelope.is_second_try or envelope.provider:
+        return False
+    assert isinstance(last, DeliveryFailure)
+    return step.reason != Reason.UNKNOWN_OUTCOME and not last.uses_quota
+
+
+def leaves_first_try(envelope: Envelope, last: Outcome) -> bool:
+    """Whether a second try's last outcome leaves the status of the first. An erasure does not."""
+    is_unsent = not isinstance(last, Accepted) and last.reason != Reason.ERASED
+    return envelope.is_second_try and is_unsent

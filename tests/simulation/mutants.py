@@ -213,8 +213,8 @@ SECOND_TRY_MUTANTS = {
     ),
     "an-unsent-second-try-is-a-dead-letter": Mutant(
         "notify.delivery.pipeline",
-        "if step and _ends_second_try_unsent(",
-        "if False and _ends_second_try_unsent(",
+        "if step and ends_second_try_unsent(",
+        "if False and ends_second_try_unsent(",
     ),
     "a-first-delivery-is-hidden": Mutant(
         "notify.stores.archive.records.writing", "if len(known[record.id]) > 1 and", "if False and"

@@ -63,25 +63,3 @@ class Categories(Mapping[str, Category]):
         if [*known.items()] != [*self._known.items()]:
             self._known = known
         self._content = content
-
-
-class MarketingCategories:
-    """What the categories say about marketing now."""
-
-    def __init__(self, categories: Categories) -> None:
-        self._categories = categories
-
-    def stated(self, name: str | None) -> bool | None:
-        category = self._categories.get(name) if name else None
-        return None if category is None or category.required else category.marketing
-
-
-class RequiredCategories:
-    """The names of the categories that are required now."""
-
-    def __init__(self, categories: Categories) -> None:
-        self._categories = categories
-
-    def __contains__(self, name: object) -> bool:
-        category = self._categories.get(name) if isinstance(name, str) else None
-        return category is not None and category.required

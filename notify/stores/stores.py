@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from notify.config import Settings
 from notify.config.vendor_accounts import sharing_providers
+from notify.core.directory.message_class import classify
 from notify.core.lifecycle.guard_retention import GUARDS, Guard
 from notify.providers.routing import candidates
 from notify.stores.batch_contents import BatchContents
 from notify.stores.broker import Publisher
 from notify.stores.broker.queues import SharedDepths
-from notify.stores.categories import Categories, MarketingCategories, RequiredCategories
+from notify.stores.categories import Categories
 from notify.stores.directory.accounts import AccountStore
 from notify.stores.directory.changes import ChangeLog
 from notify.stores.directory.endpoints import EndpointStore
@@ -147,8 +148,7 @@ class Stores:
             settings.endpoints,
             prefix=settings.redis.prefix,
             replicas=settings.redis.replicas,
-            required=RequiredCategories(self.categories),
-            marketing=MarketingCategories(self.categories),
+            class_of=partial(classify, categories=self.categories),
             unsubscribe_scope=settings.suppressions.unsubscribe_scope,
             channels=lambda: self.settings.channels,
             route=candidates,

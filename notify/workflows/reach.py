@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from notify.config.categories import Category, effective_choice, unknown_category_text
+from notify.core.directory.message_class import class_in
 from notify.core.directory.person import Person
 from notify.core.directory.preferences import opted_out_text
 from notify.core.directory.tenant import Tenant
@@ -36,13 +37,12 @@ def reach_on(
         obstacle = Cause.OPTED_OUT if recipients else Cause.SWITCHED_OFF
         return Reach((), obstacle, opted_out_text(name, choice.at, choice.tenant))
     usable, blocked = [], Reach()
-    required = category is not None and category.required and not optional
-    marketing = None if category is None or category.required else category.marketing
+    message = class_in(category, urgent=urgent, optional=optional)
     for recipient in recipients:
         suppression = suppressions.get((channel, recipient))
-        if suppression and suppression.stops(urgent=urgent, required=required, marketing=marketing):
+        if suppression and suppression.stops(message):
             if suppression.protected or suppression.scope != "all":
-                cause = Cause.BLOCKED if required else Cause.OPTED_OUT
+                cause = Cause.BLOCKED if message.required else Cause.OPTED_OUT
                 blocked = Reach((), cause, f"opted out of {channel}")
             else:
                 blocked = Reach((), Cause.SUPPRESSED, "the address is suppressed")

@@ -9,17 +9,18 @@ account has got stops only that tenant's messages.
 Every change is a ``SuppressionEdit``, and goes through the change log (``changes``).
 """
 
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from itertools import islice, product
-from typing import Any, Final, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, Final, NamedTuple, TypeVar, cast
 
 from notify.config import ChannelSettings, EndpointSettings
 from notify.config.providers import AnyProvider
 from notify.core.channels import RECIPIENT_CHECKS, has_phone_numbers
 from notify.core.directory.endpoints import is_probe
+from notify.core.directory.message_class import MessageClass, classify, is_stopped
 from notify.core.directory.replies import Reply
 from notify.core.directory.suppression_causes import (
     NO_MARKETING,
@@ -33,7 +34,6 @@ from notify.core.directory.suppression_causes import (
     read_causes,
     with_causes,
 )
-from notify.core.fields.required_email import is_finished_mass_mailing, is_required_email
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.lifecycle.receipts import DeliveryReceipt, ReceiptState
@@ -96,13 +96,6 @@ def _is_of_marketing(cause: SuppressionCause) -> bool:
     return cause.kind is CauseKind.MARKETING
 
 
-class Marketing(Protocol):
-    """What a site's categories say about marketing."""
-
-    def stated(self, name: str | None) -> bool | None:
-        """Returns the ``marketing`` of an optional category, and otherwise None."""
-
-
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Suppression:
     """A recipient that gets nothing through a channel. The fields describe its widest cause.
@@ -147,16 +140,9 @@ class Suppression:
             causes=causes,
         )
 
-    def stops(self, *, urgent: bool, required: bool, marketing: bool | None = None) -> bool:
-        """Whether it stops a notification, after ``for_tenant``.
-
-        ``required`` and ``marketing`` are those of the notification's category.
-        """
-        if self.scope == "all":
-            return True
-        if marketing is False and {each.kind for each in self.causes} == {CauseKind.MARKETING}:
-            return False
-        return not (required or urgent)
+    def stops(self, message: MessageClass) -> bool:
+        """Whether it stops the messages of this class. Call ``for_tenant`` first."""
+        return is_stopped(message, self.scope, [each.kind for each in self.causes])
 
     @property
     def refuses_marketing(self) -> bool:
@@ -228,7 +214,7 @@ class SuppressionList:
     Every change is one atomic step. A recipient is found under any of its spellings. ``clock``
     (epoch seconds) replaces the Redis server's clock, so that tests can let days pass.
 
-    ``required`` names the required categories, and ``marketing`` knows what they state about that.
+    ``class_of`` says whether a message is required, urgent or marketing.
     With ``unsubscribe_scope`` "all", every suppression of email is read as stopping everything.
     ``channels`` returns the current settings, whose providers give a STOP its purpose.
     ``route`` chooses those of them that may send a notification.
@@ -242,16 +228,14 @@ class SuppressionList:
         prefix: str = "notify",
         replicas: int | None = None,
         clock: Callable[[], float] | None = None,
-        required: Container[str] = (),
-        marketing: Marketing | None = None,
+        class_of: Callable[[Notification], MessageClass] = classify,
         unsubscribe_scope: SuppressionScope = "optional",
         channels: Callable[[], Mapping[str, ChannelSettings]] = dict,
         route: _Route = lambda providers, _: providers,
     ) -> None:
         self.editor = SuppressionEditor(redis, prefix=prefix, replicas=replicas, clock=clock)
         self._redis = redis
-        self._required = required
-        self._marketing = marketing
+        self._class_of = class_of
         self._unsubscribe_scope = unsubscribe_scope
         self._channels = channels
         self._route = route
@@ -309,7 +293,7 @@ class SuppressionList:
         is_fallback = (
             notification.channel == "sms" and Conditions.of(notification.labels).after_whatsapp
         )
-        if is_fallback and self._is_marketing(notification) is not False:
+        if is_fallback and self._class_of(notification).marketing is not False:
             return _NO_MARKETING
         return _EARLIER_STOPS.get(notification.channel)
 
@@ -393,9 +377,7 @@ class SuppressionList:
     def _is_in_scope(self, suppression: Suppression, notification: Notification) -> bool:
         if _is_exempt(notification):
             return False
-        required, marketing = self._is_required(notification), self._is_marketing(notification)
-        urgent = notification.is_urgent and not is_finished_mass_mailing(notification)
-        if suppression.stops(urgent=urgent, required=required, marketing=marketing):
+        if suppression.stops(self._class_of(notification)):
             return True
         if not (stops := [each for each in suppression.causes if each.kind is CauseKind.STOP]):
             return False
@@ -408,8 +390,10 @@ class SuppressionList:
         If that depends on the suppression's scope, the key never exists, and the claim decides.
         """
         channel = notification.channel
-        essential = notification.is_urgent or self._is_required(notification)
-        essential |= has_phone_numbers(channel) and self._is_marketing(notification) is False
+        essential = notification.is_urgent  # Classifying an urgent email would parse its headers.
+        if not essential:
+            own = self._class_of(notification)
+            essential = own.required or (own.marketing is False and has_phone_numbers(channel))
         may_be_spared = essential and self._honors_scope(channel)
         if may_be_spared or _is_exempt(notification):
             return f"{self._suppressions}:{channel}:"
@@ -696,18 +680,6 @@ class SuppressionList:
         for name in names:
             pipeline.hgetall(f"{index}:{name}")
         return list(zip(names, pipeline.execute(), strict=True))
-
-    def _is_required(self, notification: Notification) -> bool:
-        labels = notification.labels
-        if InternalLabels(labels).category in self._required:
-            return not Conditions.of(labels).optional
-        return is_required_email(notification)
-
-    def _is_marketing(self, notification: Notification) -> bool | None:
-        """The ``marketing`` of the notification's category; None unless that is an optional one."""
-        if self._marketing is None or not notification.labels:
-            return None
-        return self._marketing.stated(InternalLabels(notification.labels).category)
 
     def _honors_scope(self, channel: str) -> bool:
         """Whether a suppression of this channel can spare some notifications."""

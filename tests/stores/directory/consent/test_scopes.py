@@ -2,14 +2,17 @@
 
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import count
 from types import SimpleNamespace
 from uuid import uuid4
 
 import pytest
 
+from notify.config.categories import Category
 from notify.config.profiles import mail_profile_named, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
+from notify.core.directory.message_class import classify
 from notify.core.directory.replies import Reply
 from notify.core.directory.suppression_causes import is_opt_out
 from notify.core.notification import Notification
@@ -24,6 +27,7 @@ pytestmark = [pytest.mark.redis]
 
 ADA, NUMBER = "ada@example.com", "+491701234567"
 NOW = datetime.now(UTC)
+CLASS_OF = partial(classify, categories={"account": Category(title="Account", required=True)})
 _identities = count()
 
 
@@ -40,7 +44,7 @@ def redis(redis_url):
 
 @pytest.fixture
 def stored(redis, prefix):
-    return SuppressionList(redis, prefix=prefix, required={"account"})
+    return SuppressionList(redis, prefix=prefix, class_of=CLASS_OF)
 
 
 def email(priority="normal", category=None):
@@ -77,7 +81,7 @@ def test_what_an_unsubscribe_stops(stored, redis, prefix, priority, category, st
     assert bool(stored.stopping(notification)) is stopped
     assert bool(redis.client.exists(stored.key(notification))) is stopped
     switched_back = SuppressionList(
-        redis, prefix=prefix, required={"account"}, unsubscribe_scope="all"
+        redis, prefix=prefix, class_of=CLASS_OF, unsubscribe_scope="all"
     )
     assert switched_back.stopping(notification)
 

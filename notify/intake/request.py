@@ -9,6 +9,7 @@ from decimal import Decimal
 from typing import Any, Final, Self
 
 from notify.core.fields.attachments import Attachment, read_attachments
+from notify.core.message_fields import MessageFields
 from notify.core.notification import (
     DELIVERY_FIELDS,
     VERSION,
@@ -28,7 +29,7 @@ earlier one is more likely a wrong date or time zone, and is refused."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SendRequest:
+class SendRequest(MessageFields):
     """One message for one recipient, with its own content or a template. ``build`` checks it.
 
     A field that ``Notification`` also has means the same there, and ``build`` passes it on.
@@ -36,36 +37,9 @@ class SendRequest:
     """
 
     id: str = field(default_factory=new_id)
-    channel: str
-    recipient: str
     priority: str | None = None
     """By default the priority is ``normal``, or the API key's first if the key may not use that."""
-    subject: str | None = None
-    body: str | None = None
-    html: str | None = None
-    link: str | None = None
-    data: Any = None
-    collapse_key: str | None = None
-    attachments: tuple[Attachment, ...] = ()
-    unsubscribe: str | None = None
-    recipient_name: str | None = None
-    sender: str | None = None
-    reply_to: str | None = None
-    cc: Sequence[str] = ()
-    """The addresses that get a copy: a list, or a text with commas or semicolons between them."""
-    bcc: Sequence[str] = ()
-    headers: Mapping[str, str] = field(default_factory=dict)
-    provider_template: str | None = None
     provider_variables: Mapping[str, str] | Sequence[str] = field(default_factory=dict)
-    provider_language: str | None = None
-    to: Mapping[str, Any] = field(default_factory=dict)
-    """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
-    tenant: str | None = None
-    """The id of a stored tenant. Push notifications and plain webhooks have none."""
-    channels: Sequence[str] | None = None
-    """For the channel ``person``: the only channels of its workflow that the run may use."""
-    broadcast: Mapping[str, Any] = field(default_factory=dict)
-    """The audience of a broadcast; see ``addressed_to``."""
     template: str | None = None
     template_version: str | None = None
     variables: Mapping[str, Any] = field(default_factory=dict)
@@ -79,9 +53,6 @@ class SendRequest:
     """The planned time, with an offset."""
     zone: str | None = None
     """The time zone in which a template shows ``send_at``; by default UTC."""
-    local_time: str | None = None
-    """The planned time in the person's time zone. ``send_at`` is then that time in the first
-    zone."""
 
     variables_as_text: bool = False
     """Whether the source has only text, so that variables are parsed into their declared types."""
@@ -144,7 +115,12 @@ class SendRequest:
 
 
 _OPTIONS: Final = ("variables_as_text", "prerendered", "mime", "mime_hash", "fixed_hash")
-FIELDS: Final = tuple(each.name for each in fields(SendRequest) if each.name not in _OPTIONS)
+# An error message lists a recipient file's columns in this order.
+_FIRST: Final = ("id", "channel", "recipient", "priority")
+FIELDS: Final = (
+    *_FIRST,
+    *(each.name for each in fields(SendRequest) if each.name not in (*_FIRST, *_OPTIONS)),
+)
 """The fields of a request that a caller can set."""
 TIMING: Final = ("send_at", "zone", "local_time")
 """The fields that need a scheduler. Front ends that only publish do not offer them."""

@@ -19,6 +19,7 @@ from notify.core.fields import mime
 from notify.core.fields.devices import Device
 from notify.core.fields.email_fields import Mailbox
 from notify.core.labels import InternalLabels
+from notify.core.message_fields import private_fields
 from notify.core.notification import Notification
 from notify.formats.mail.content import content_of
 from notify.formats.mail.parts import header_reader
@@ -42,6 +43,9 @@ _PRIVATE_HEADER: Final = re.compile(r"(?i)(?!content-|mime-version|date$)")
 _PATH_WORD: Final = re.compile("[A-Za-z][a-z]{0,14}(?:[A-Z][a-z]{3,14}){0,2}|v?[0-9]{0,3}")
 _DIGIT: Final = re.compile("[0-9]")
 _MIN_CODE_LENGTH: Final = 4
+# ``private_to`` has a rule for each of these, and takes every other private field as it is.
+_FIELDS_WITH_RULES: Final = ("data", "recipient_name", "reply_to", "headers")
+_PRIVATE_FIELDS: Final = tuple(name for name in private_fields() if name not in _FIELDS_WITH_RULES)
 # Local parts that are nobody's name: RFC 2142, common roles, and words that replies use.
 _COMMON_WORDS: Final = """
 abuse access account accounts accounting address admin alert alerts billing block blocked booking
@@ -68,12 +72,7 @@ class PrivateData:
 def private_to(notification: Notification, secrets: Iterable[str] = ()) -> PrivateData:
     """Collects a notification's recipient and content, and its provider's secrets."""
     texts: tuple[str | None, ...] = (
-        notification.subject,
-        notification.body,
-        notification.html,
-        notification.link,
-        notification.collapse_key,
-        notification.unsubscribe,
+        *(text for name in _PRIVATE_FIELDS for text in _leaves(getattr(notification, name))),
         *notification.provider_variables.values(),
         *(each.name for each in notification.attachments),
     )
@@ -288,7 +287,7 @@ def _leaves(value: Any) -> Iterator[str]:
         item = stack.pop()
         if isinstance(item, dict):
             stack.extend(item.values())
-        elif isinstance(item, list):
+        elif isinstance(item, list | tuple):
             stack.extend(item)
         elif item is not None and not isinstance(item, bool):
             yield str(item)

@@ -32,6 +32,7 @@ from notify.client import InternalClient
 from notify.config import Settings
 from notify.config.folders import private_file
 from notify.core.fields.email_fields import EMAIL_FIELDS
+from notify.core.message_fields import Trait, fields_with
 from notify.core.notification import Notification
 from notify.core.text.exact_json import json_writer
 from notify.errors import InvalidInput, InvalidNotification, NotifyError
@@ -53,18 +54,8 @@ _CHECKED_ROWS: Final = 20
 # The batches of schedules are kept for this long.
 _RETENTION: Final = timedelta(days=90)
 _CELLS: Final = (
-    "channel",
-    "priority",
-    "subject",
-    "body",
-    "html",
-    "link",
-    "collapse_key",
-    "unsubscribe",
-    "template",
-    "language",
-    "callback",
-    "tenant",
+    *("channel", "priority", *fields_with(Trait.TEXT)),
+    *("template", "language", "callback", "tenant"),
 )
 # Fields that are dropped from a ``Notification`` that a function yields.
 _GENERATED_FIELDS: Final = ("v", "id", "created_at", "template", "template_version")

@@ -32,6 +32,7 @@ from notify.core.fields.email_fields import (
 )
 from notify.core.fields.provider_templates import read_provider_template, read_provider_variables
 from notify.core.labels import BROADCAST_LABEL, TENANT_LABEL, InternalLabels
+from notify.core.message_fields import private_fields
 from notify.core.notification import MAX_LABELS, Notification, read_channels
 from notify.core.text.exact_json import compact_json, has_exact_numbers, parse_json
 from notify.core.time.local_time import ALL_ZONES, PERSONS_ZONE
@@ -61,17 +62,7 @@ from notify.templates import Templates
 ON_TIME: Final = 30.0
 """Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""
 AUDIENCE: Final = ("recipient", "topic", "file", "python")
-CONTENT: Final = ("subject", "body", "html", "link", "data", "collapse_key", "unsubscribe")
-_PRIVATE: Final = (
-    *CONTENT,
-    "variables",
-    "provider_variables",
-    "recipient_name",
-    "reply_to",
-    "headers",
-    "to",
-    "broadcast",
-)
+_PRIVATE: Final = (*private_fields(), "variables", "provider_variables")
 _LABELS: Final = ("schedule", "planned")
 _BY_OPERATORS: Final = ("command", "file")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")

@@ -169,8 +169,7 @@ def python_page() -> Iterator[str]:
 def _class(kind: type) -> Iterator[str]:
     tree = _tree(kind)
     if dataclasses.is_dataclass(kind):
-        fields = [ast.unparse(each) for each in tree.body if isinstance(each, ast.AnnAssign)]
-        lines = [f"    {each}" for each in fields if not each.startswith("_")]
+        lines = [f"    {each}" for each in _declared_fields(kind) if not each.startswith("_")]
         yield "\n".join(("```python", f"class {kind.__name__}:", *lines, "```"))
     elif "__init__" in vars(kind) or issubclass(kind, DirectoryEditor):
         yield _signature(inspect.getattr_static(kind, "__init__"), kind.__name__)
@@ -181,6 +180,15 @@ def _class(kind: type) -> Iterator[str]:
             yield f"### {kind.__name__}.{name}"
             member = getattr(kind, name)
             yield from [_docstring(member)] if isinstance(member, property) else _function(member)
+
+
+def _declared_fields(kind: type) -> Iterator[str]:
+    """Yields the source of a dataclass's fields, including inherited ones, without metadata."""
+    for owner in filter(dataclasses.is_dataclass, reversed(kind.__mro__)):
+        for node in _tree(owner).body:
+            if isinstance(node, ast.AnnAssign):
+                source = re.sub(r"(, )?metadata=\w+", "", ast.unparse(node))
+                yield re.sub(r"field\(default=([^,]+)\)$", r"\1", source).removesuffix(" = field()")
 
 
 def _function(function: Any) -> Iterator[str]:

@@ -1,0 +1,81 @@
+"""``MessageFields``: the fields that a request and its notification share, each declared once.
+
+Other modules derive their lists of fields from each field's ``Trait``. A field is private unless it
+is marked as ``SHOWN``, so a forgotten trait hides a value instead of revealing it.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from enum import Flag, auto
+from typing import Any, Final
+
+from notify.core.fields.attachments import Attachment
+
+
+class Trait(Flag):
+    """How Notify treats a field of ``MessageFields``."""
+
+    NONE = 0
+    TEXT = auto()
+    """It is checked as plain text, and a schedule passes it to its file's rows as a default."""
+    ONE_LINE = auto()
+    """The text must have no control character or line break."""
+    SHOWN = auto()
+    """It is not personal, or has its own masking, as addresses do. Every other field is redacted
+    in providers' responses, and hidden in a schedule without ``--reveal``."""
+
+
+_TEXT: Final = {"traits": Trait.TEXT}
+_LINE: Final = {"traits": Trait.TEXT | Trait.ONE_LINE}
+_SHOWN: Final = {"traits": Trait.SHOWN}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MessageFields:
+    """The base class of ``SendRequest`` and of ``Notification``, which describes the fields."""
+
+    channel: str = field(metadata=_SHOWN)
+    recipient: str = field(metadata=_SHOWN)
+    subject: str | None = field(default=None, metadata=_LINE)
+    body: str | None = field(default=None, metadata=_TEXT)
+    html: str | None = field(default=None, metadata=_TEXT)
+    link: str | None = field(default=None, metadata=_TEXT)
+    data: Any = None
+    collapse_key: str | None = field(default=None, metadata=_TEXT)
+    attachments: tuple[Attachment, ...] = field(default=(), metadata=_SHOWN)
+    unsubscribe: str | None = field(default=None, metadata=_LINE)
+    recipient_name: str | None = None
+    sender: str | None = field(default=None, metadata=_SHOWN)
+    reply_to: str | None = None
+    cc: Sequence[str] = field(default=(), metadata=_SHOWN)
+    """The addresses that get a copy: a list, or a text with commas or semicolons between them."""
+    bcc: Sequence[str] = field(default=(), metadata=_SHOWN)
+    headers: Mapping[str, str] = field(default_factory=dict)
+    provider_template: str | None = field(default=None, metadata=_SHOWN)
+    provider_language: str | None = field(default=None, metadata=_SHOWN)
+    to: Mapping[str, Any] = field(default_factory=dict)
+    """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
+    tenant: str | None = field(default=None, metadata=_SHOWN)
+    """The id of a stored tenant. Push notifications and plain webhooks have none."""
+    channels: Sequence[str] | None = field(default=None, metadata=_SHOWN)
+    """For the channel ``person``: the only channels of its workflow that the run may use."""
+    local_time: str | None = field(default=None, metadata=_SHOWN)
+    """The planned time in the person's time zone. A request's ``send_at`` is then that time in the
+    first zone."""
+    broadcast: Mapping[str, Any] = field(default_factory=dict)
+    """The audience of a broadcast; see ``addressed_to``."""
+
+
+def fields_with(trait: Trait) -> tuple[str, ...]:
+    """Returns the names of the ``MessageFields`` that have a trait."""
+    return tuple(
+        each.name
+        for each in fields(MessageFields)
+        if trait in each.metadata.get("traits", Trait.NONE)
+    )
+
+
+def private_fields() -> tuple[str, ...]:
+    """Returns the names of the ``MessageFields`` whose values must be hidden."""
+    shown = fields_with(Trait.SHOWN)
+    return tuple(each.name for each in fields(MessageFields) if each.name not in shown)

@@ -13,7 +13,6 @@ pytestmark = pytest.mark.unit
 CATEGORIES = {
     "security": Category(title="Security", required=True, marketing=False),
     "orders": Category(title="Orders", marketing=False),
-    "offers": Category(title="Offers", marketing=True),
     "news": Category(title="News"),
 }
 REQUIRED = {REQUIRED_LABEL: "true"}
@@ -34,8 +33,7 @@ MARKETING, STOP, UNSUBSCRIBE = CauseKind.MARKETING, CauseKind.STOP, CauseKind.UN
         ({"labels": REQUIRED, "priority": "bulk"}, MessageClass()),
         ({"labels": {CATEGORY_LABEL: "security"}}, MessageClass(required=True)),
         ({"labels": {CATEGORY_LABEL: "orders"}}, MessageClass(marketing=False)),
-        ({"labels": {CATEGORY_LABEL: "offers"}}, MessageClass(marketing=True)),
-        ({"labels": {CATEGORY_LABEL: "news"}}, MessageClass()),
+        ({"labels": {CATEGORY_LABEL: "news"}}, MessageClass(marketing=True)),
         ({"labels": {CATEGORY_LABEL: "removed"}}, MessageClass()),
     ],
 )

@@ -20,7 +20,7 @@ class MessageClass(NamedTuple):
     urgent: bool = False
     required: bool = False
     marketing: bool | None = None
-    """The ``marketing`` of its category, if that is an optional one and states it."""
+    """The ``marketing`` of its category, or None unless it has an optional category."""
 
 
 class CategorySettings(Protocol):
@@ -30,7 +30,7 @@ class CategorySettings(Protocol):
     def required(self) -> bool: ...
 
     @property
-    def marketing(self) -> bool | None: ...
+    def marketing(self) -> bool: ...
 
 
 _ORDINARY: Final = MessageClass()

@@ -1,9 +1,12 @@
-"""RabbitMQ: the topology as data, confirmed publishing, queue depths, the management API.
+"""Notify's access to RabbitMQ, in whose queues notifications wait for a worker.
 
-Consuming is in ``delivery`` and ``archiver``. Everything that connects takes ``BrokerSettings``.
+``topology`` describes the exchanges and queues, ``queues`` declares them and counts their messages,
+``publisher`` publishes with confirms, and ``celery_app`` configures Celery. The code that consumes
+messages is in the packages ``delivery`` and ``archiver``. Everything that connects takes
+``BrokerSettings``.
 
-Touches RabbitMQ over AMQP (``pika``, with ``tenacity`` for reconnecting) and its management API
-(``requests``).
+The package talks to RabbitMQ over AMQP (``pika``, with ``tenacity`` for reconnecting) and through
+its management API (``requests``).
 """
 
 from notify.stores.broker.publisher import Outgoing, Publisher, PublishResult

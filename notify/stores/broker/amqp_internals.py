@@ -1,7 +1,9 @@
-"""The adapter for py-amqp's internals: its TLS socket, read buffer, frames and property decoders.
+"""Keeps all use of the private parts of py-amqp, Celery's AMQP client, in one module.
 
 py-amqp has no public way to pass a TLS context, to read or write several frames with one system
-call, or to survive a property that it cannot decode.
+call, or to survive a message property that it cannot decode. Workers need these for security, speed
+and robustness, so the code here uses py-amqp's TLS socket, read buffer, frames and property
+decoders directly. ``kombu_internals`` plugs it into Celery's connections.
 """
 
 import ssl
@@ -20,19 +22,23 @@ from notify.config.certificates import certificate_problem, verifying_context
 
 # Bytes per read: about thirty short messages, and more than a TLS record.
 _READ_SIZE: Final = 32768
-# AMQP 0-9-1, 4.2.3: type, channel and size; class, method, delivery tag and "multiple"; the end.
+# A whole Basic.Ack frame (AMQP 0-9-1, 4.2.3): the frame's type, channel and size; then the class,
+# method, delivery tag and "multiple" flag; then the end marker.
 _ACK_FRAME: Final = struct.Struct(">BHI HHQ? B")
 _METHOD_FRAME, _HEADER_FRAME, _BODY_FRAME = 1, 2, 3
 _ACK_PAYLOAD_SIZE: Final = 13
 _FRAME_END: Final = 0xCE
-# 4.2.6.1: the flags of the first three properties, which are two short strings and the headers.
+# Property flags (AMQP 0-9-1, 4.2.6.1). The first three properties are two short strings (content
+# type and encoding) and the headers.
 _FIRST_PROPERTIES, _HEADERS = 0xE0, 0x20
 _LONG_STRING, _NO_VALUE = b"SV"
-# The headers before the task's id are the same in all messages from Notify.
+# The encoded start of the header "id", Celery's task id. The headers before it are the same in all
+# messages from Notify, so their decoded form is cached.
 _FIRST_OWN_HEADER: Final = b"\x02idS"
 _MAX_COMMON_SIZE: Final = 512
 _read_size: Final = struct.Struct(">I").unpack_from
-# The start of each frame of a delivery. The second and the third include the end of the one before.
+# A delivered message has a method frame, a header frame and a body frame. These functions unpack
+# the start of each. The second and the third also read the end marker of the previous frame.
 _read_method_start: Final = struct.Struct(">BHI HH B").unpack_from
 _read_header_start: Final = struct.Struct(">B BHI H 2x Q").unpack_from
 _read_body_start: Final = struct.Struct(">B BHI").unpack_from
@@ -46,7 +52,11 @@ class UntrustedServer(OSError):
 
 
 class TlsSocket(amqp.transport.SSLTransport):
-    """Raises ``UntrustedServer``. Its option ``ssl`` holds the arguments of ``_wrap_socket``."""
+    """py-amqp's TLS transport, changed to verify the server's certificate and host name.
+
+    Its ``ssl`` option holds the arguments of ``_wrap_socket``. Connecting raises
+    ``UntrustedServer`` if the verification fails.
+    """
 
     def _setup_transport(self) -> None:
         try:
@@ -63,10 +73,10 @@ class TlsSocket(amqp.transport.SSLTransport):
 
 
 def read_arrived(connection: Any) -> bool:
-    """Reads what has arrived at once, and has py-amqp parse it from its buffer.
+    """Reads the waiting bytes with one system call, and processes the frames in them.
 
-    Returns False if nothing could be read. By itself py-amqp makes fifteen system calls for each
-    message, and each one hands the interpreter to the thread of the event loop.
+    Returns False if nothing could be read. By itself, py-amqp makes fifteen system calls for each
+    message, and each call lets the event loop's thread take the GIL.
     """
     transport, arrived = connection.connected and connection.transport, b""
     if transport:
@@ -75,7 +85,8 @@ def read_arrived(connection: Any) -> bool:
     if not arrived:
         return False
     transport._read_buffer += arrived
-    # What TLS has decrypted already would not make the socket readable again.
+    # Also process the bytes that TLS has already decrypted: they would not make the socket readable
+    # again.
     decrypted = getattr(transport.sock, "pending", lambda: 0)
     while connection.connected and (transport._read_buffer or decrypted()):
         if not _deliver_whole(connection, transport):
@@ -84,9 +95,10 @@ def read_arrived(connection: Any) -> bool:
 
 
 def _deliver_whole(connection: Any, transport: Any) -> bool:
-    """Delivers a message whose three frames begin the buffer. False leaves the buffer to py-amqp.
+    """Passes a message to its consumer, if the buffer begins with all three of its frames.
 
-    py-amqp makes thirty calls for them, which is a twentieth of a delivery's time.
+    Otherwise returns False and leaves the buffer for py-amqp to parse. This shortcut saves thirty
+    calls in py-amqp, which take a twentieth of the time that a worker spends on a message.
     """
     data = transport._read_buffer
     try:
@@ -136,12 +148,12 @@ def write_acks(channel: Any, acks: Iterable[tuple[int, bool]]) -> None:
 
 
 def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
-    """Reads a message's properties as py-amqp does, but treats unreadable ones as empty.
+    """Decodes a message's properties as py-amqp does, but treats unreadable ones as empty.
 
-    py-amqp raises in the middle of reading from the socket if a property is not UTF-8, a time lies
-    beyond the year 9999, or tables are nested a thousand levels deep. Each delivery of such a
-    message would cost the worker its connection, and the messages behind it one of their
-    deliveries.
+    Returns the properties and the offset of their end. py-amqp raises in the middle of reading from
+    the socket if a property is not UTF-8, a time lies beyond the year 9999, or tables are nested a
+    thousand levels deep. The worker would lose its connection each time it got such a message, and
+    each loss would count against the delivery limit of the messages behind it.
     """
     try:
         if content[offset] >= _FIRST_PROPERTIES:
@@ -154,7 +166,10 @@ def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
 
 
 def _read_with_headers(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
-    """Reads the text headers itself. py-amqp would take a tenth of a delivery's time for them."""
+    """Decodes properties that include headers, with a faster decoder for the text headers.
+
+    py-amqp's own decoder would take a tenth of the time that a worker spends on a message.
+    """
     table = offset + 3 + content[offset + 2]
     table += 1 + content[table]
     at = table + 4
@@ -170,7 +185,7 @@ def _read_with_headers(content: bytes, offset: int) -> tuple[dict[str, Any], int
 
 @lru_cache(maxsize=8)
 def _read_common_headers(content: bytes) -> dict[str, Any] | None:
-    """Reads the start of a table. Returns None unless that ends with a whole header."""
+    """Decodes the headers that all messages share. Returns None if the last one is cut off."""
     with suppress(Exception):
         headers, end = _read_headers(content, 0, len(content))
         return headers if end == len(content) else None
@@ -198,5 +213,8 @@ def tolerate_unreadable_properties() -> None:
 
 
 def is_missing_queue(error: Exception) -> bool:
-    """Whether a queue does not exist. One whose node is down has the same code, and other text."""
+    """Whether the error says that a queue does not exist.
+
+    RabbitMQ uses the same code for a queue whose node is down, so the text has to be checked.
+    """
     return isinstance(error, NotFound) and "no queue" in str(error.reply_text)

@@ -1,4 +1,9 @@
-"""Configures Celery for Notify's queues. The workers and the beat each make such an application."""
+"""Builds the Celery application that is configured for Notify's RabbitMQ queues.
+
+Each worker makes one, and so does the beat, the process that fires schedules. The settings make
+Celery acknowledge a message only after it has been handled, dead-letter a failed one, and keep
+reconnecting after a connection is lost.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -30,13 +35,13 @@ def make_app(settings: Settings) -> Celery:
 
 
 def celery_settings(settings: Settings) -> dict[str, Any]:
-    """Celery's settings. Each is there because its default loses, repeats or stops something."""
+    """Returns Celery's settings, in place of defaults that lose, repeat or hold up messages."""
     return {
         "broker_url": ";".join(settings.broker.urls),
         "broker_heartbeat": settings.broker.heartbeat,
         "broker_transport_options": {
-            # Confirms on Celery's own connections would let an alarm stop the consumer; what must
-            # be confirmed goes through notify.stores.broker.
+            # With confirms on Celery's own connections, a memory or disk alarm in RabbitMQ could
+            # stop the consumer. Messages that need a confirm go through ``Publisher``.
             "confirm_publish": False,
             "read_timeout": _SOCKET_TIMEOUT,
             "write_timeout": _SOCKET_TIMEOUT,
@@ -67,11 +72,12 @@ def celery_settings(settings: Settings) -> dict[str, Any]:
         "worker_prefetch_multiplier": 1,
         "worker_detect_quorum_queues": True,
         "worker_disable_rate_limits": True,
-        # Threads cannot be cancelled; the ledger's claim keeps the redelivered copy from sending.
+        # Threads cannot be cancelled. The redelivered copy is not sent as well, because a worker
+        # must first claim a notification in Redis, and the running task has that claim.
         "worker_cancel_long_running_tasks_on_connection_loss": False,
-        # The queue for the answers to "celery inspect" (for a worker's own see ControlMailbox):
-        # RabbitMQ 4.3 refuses one that is transient and not exclusive, so it is durable, and goes
-        # away by itself.
+        # These three settings are for the queue that gets the replies to "celery inspect". RabbitMQ
+        # 4.3 refuses a queue that is transient and not exclusive, so this one is durable and
+        # expires when unused. ControlMailbox defines each worker's own control queue.
         "control_queue_exclusive": False,
         "control_queue_durable": True,
         "control_queue_expires": 60.0,
@@ -82,7 +88,10 @@ def celery_settings(settings: Settings) -> dict[str, Any]:
 
 
 def task_queues(pairs: Sequence[tuple[str, str]]) -> list[Queue]:
-    """The work queues exactly as the topology has them, so that Celery may declare them too."""
+    """Returns kombu's definition of the work queue for each (channel, priority) pair.
+
+    The definitions match ``topology`` exactly, so that Celery can declare the queues too.
+    """
     plan = topology.build(pairs, [1], 1)
     exchanges = {
         each.name: Exchange(each.name, type=each.type, durable=True, arguments=each.arguments)

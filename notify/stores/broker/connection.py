@@ -1,4 +1,8 @@
-"""One pika connection to RabbitMQ, with one channel in confirm mode.
+"""A blocking connection to RabbitMQ, built on pika, in which every wait has a deadline.
+
+Publishing, declaring and counting queues, and consuming outside Celery all use it. It has one AMQP
+channel in confirm mode, so RabbitMQ acknowledges or refuses each published message. ``connect``
+opens a connection to the first node that responds.
 
 pika does its I/O and calls back only while its loop runs. The thread that owns the connection runs
 that loop one step at a time (``run``), so that every wait can have a deadline.
@@ -44,9 +48,10 @@ _NOT_FOUND: Final = 404
 # The highest value that RabbitMQ allows for max_message_size.
 _LARGEST_BODY: Final = 512 * 1024 * 1024
 _CLOSE_TIMEOUT: Final = 1.0
-# After so many seconds without a message, ``drain`` asks whether the queue is empty.
+# Seconds without a message after which ``drain`` asks RabbitMQ whether the queue is empty.
 _DRAINED_AFTER: Final = 1.0
-# A nack on a channel that is younger than this many seconds means that the queue is full.
+# A refusal (nack) on a channel that is younger than this many seconds means that the queue is full.
+# On an older channel it may have another cause; see ``Connection.doubtful``.
 _FRESH_CHANNEL: Final = 1.0
 
 
@@ -61,18 +66,19 @@ class Connection:
     ) -> None:
         """Connects to one node, allowing ``timeout`` seconds for each address of its host.
 
-        A ``consumer`` keeps calling ``run``, so its connection has heartbeats; RabbitMQ lists it
-        under that name. Raises ``BrokerUnavailable``.
+        ``consumer`` is the name under which RabbitMQ lists a consumer's connection. Only such a
+        connection has heartbeats, because only a consumer keeps calling ``run``. Raises
+        ``BrokerUnavailable``.
         """
         self.url = url
         self.lost: BrokerUnavailable | None = None
         self.blocked = ""
-        """Why RabbitMQ does not read from publishers, while it does not."""
+        """RabbitMQ's reason for blocking publishers, or "" while they are not blocked."""
         self.cancelled = False
         self.answers: list[tuple[Any, NotifyError | None]] = []
-        """The key of each publish that was answered, and what was wrong with it."""
+        """Finished publishes for the caller to collect: each one's key, and its error or None."""
         self.unconfirmed: dict[int, tuple[Any, str, Message]] = {}
-        """By delivery tag: key, exchange and message."""
+        """The key, exchange and message of each unconfirmed publish, by delivery tag."""
         self.unconfirmed_bytes = 0
         self._tag = 0
         self._returned: dict[str, str] = {}
@@ -112,7 +118,8 @@ class Connection:
             if problem := certificate_problem(error, f"{host}:{parameters.port}"):
                 raise BrokerUntrusted(f"RabbitMQ: cannot connect: {problem}") from error
         problem = f"cannot connect to {host}:{parameters.port}: {_reason(errors[-1])}"
-        # pika suspects the login also if a server stops meanwhile, or lacks the virtual host.
+        # pika also blames the login if the server stops during the handshake or lacks the virtual
+        # host, so only the text shows a real refusal.
         refused = "refused for user" in problem or "ACCESS_REFUSED" in problem
         raise BrokerUnavailable(f"RabbitMQ: {problem}").lasting_if(refused) from errors[-1]
 
@@ -168,7 +175,9 @@ class Connection:
         prefetch: int,
         deadline: float,
     ) -> None:
-        """Has ``run`` call ``on_message`` with pika's method, properties and body of each message.
+        """Starts consuming a queue. ``run`` then calls ``on_message`` for each message.
+
+        The callback gets pika's method frame, the properties and the body.
 
         ``cancelled`` is set if RabbitMQ ends the consumer. Raises ``BrokerUnavailable``.
         """
@@ -177,10 +186,11 @@ class Connection:
         self.call("basic_consume", queue, lambda _, *each: on_message(*each), deadline=deadline)
 
     def drain(self, queue: str, *, prefetch: int, timeout: float) -> Iterator[tuple[int, Message]]:
-        """Yields a queue's messages with their delivery tags, until it has no more.
+        """Yields a queue's messages with their delivery tags, until the queue is empty.
 
-        RabbitMQ hands out ``prefetch`` messages ahead of ``acknowledge``, and takes back the rest
-        when the connection closes. Raises ``BrokerUnavailable`` after ``timeout`` silent seconds.
+        At most ``prefetch`` messages are unacknowledged at a time. Those that the caller does not
+        ``acknowledge`` return to the queue when the connection closes. Raises ``BrokerUnavailable``
+        if RabbitMQ is silent for ``timeout`` seconds.
         """
         received: deque[Any] = deque()
         deadline = time.monotonic() + timeout
@@ -223,11 +233,12 @@ class Connection:
             self.run(remaining)
 
     def publish(self, key: Any, exchange: str, message: Message) -> None:
-        """Hands a message to pika, which sends it while ``run`` runs.
+        """Hands a message to pika, which sends it during the next calls of ``run``.
 
-        Its answer will be among ``answers``: None when a majority of brokers has the message,
-        ``Unroutable`` or ``QueueFull`` where nothing was queued, ``BrokerUnavailable`` where the
-        connection was lost and nobody knows. Raises ``ValueError`` for what AMQP cannot express.
+        The result appears in ``answers`` with the caller's ``key``. It is None once a majority of
+        RabbitMQ's nodes has the message, ``Unroutable`` or ``QueueFull`` if nothing was queued, and
+        ``BrokerUnavailable`` if the connection was lost and the outcome is unknown. Raises
+        ``ValueError`` if the message cannot be encoded in AMQP.
         """
         if self.lost is not None:
             self.answers.append((key, self.lost))
@@ -270,7 +281,7 @@ class Connection:
             self._loop.remove_timeout(timer)
 
     def wake(self) -> None:
-        """Ends a ``run`` that waits; from any thread."""
+        """Makes a waiting ``run`` return. Any thread may call this."""
         self._loop.add_callback_threadsafe(_nothing)
 
     def timeout_error(self) -> PublishError | BrokerBlocked:
@@ -280,7 +291,7 @@ class Connection:
         return Unconfirmed()
 
     def close(self) -> None:
-        """Closes the connection in order, waiting at most a second for RabbitMQ."""
+        """Closes the connection with AMQP's handshake, waiting at most a second for RabbitMQ."""
         deadline = time.monotonic() + _CLOSE_TIMEOUT
         if self.lost is None and not self.blocked:
             self._connection.close()
@@ -298,7 +309,7 @@ class Connection:
         answer = frame.method
         tags = [answer.delivery_tag]
         if answer.multiple:
-            # They are in ascending order.
+            # The tags in ``unconfirmed`` are in ascending order.
             tags = list(takewhile(lambda tag: tag <= answer.delivery_tag, self.unconfirmed))
         refused = isinstance(answer, pika.spec.Basic.Nack)
         for tag in tags:
@@ -320,12 +331,16 @@ class Connection:
         self.cancelled = True
 
     def _on_channel_closed(self, channel: Any, error: Exception) -> None:
-        # Our own closing of an open connection's channel is a renewal.
+        # If we have closed the channel and the connection is open, ``renew_channel`` is at work,
+        # and nothing is lost.
         if not (isinstance(error, ChannelClosedByClient) and self._connection.is_open):
             self._on_closed(channel, error)
 
     def _on_closed(self, _: Any, error: Exception) -> None:
-        """Fails all unconfirmed publishes. A closing connection closes its channel first."""
+        """Marks the connection as lost, and fails all unconfirmed publishes.
+
+        Only the first call counts: a closing connection reports its channel first, and then itself.
+        """
         if self.lost is not None:
             return
         self.lost = BrokerUnavailable(f"RabbitMQ: connection lost: {_reason(error)}")
@@ -387,7 +402,7 @@ def _is_refusal(error: Exception) -> bool:
 def _parameters(
     broker: BrokerSettings, url: str, trusted: str | None, timeout: float, consumer: str
 ) -> pika.ConnectionParameters:
-    """pika's parameters for one node.
+    """Returns pika's connection parameters for one node.
 
     Over TLS the node needs a certificate for the URL's host, signed by one of ``trusted``
     or, by default, by one that this machine trusts. pika's own parser of URLs is not used: it
@@ -417,7 +432,10 @@ def _parameters(
 
 
 def _reason(error: BaseException) -> str:
-    """RabbitMQ's or the system's explanation, else the error's type: other text may be secret."""
+    """Returns RabbitMQ's or the operating system's explanation, or else the error's type.
+
+    The text of any other error may contain a secret.
+    """
     if isinstance(error, ProbableAuthenticationError | ProbableAccessDeniedError):
         return str(error)
     if isinstance(error, OSError) and error.strerror:

@@ -1,9 +1,12 @@
-"""The adapter for kombu's internals: the classes of Celery's connections, queues and messages.
+"""Subclasses that change how kombu, Celery's messaging library, connects and consumes.
 
-Kombu demands a valid TLS certificate, but accepts one for any name. It can be given a name, but
-only one for all URLs of a list. So each layer, from ``AmqpConnection`` up to
-``VerifiedConnection``, is overridden to pass the name of the current URL down. Kombu has no setting
-either for a prefetch per queue, for refusing a compressed body, or for the control queue's name.
+They depend on kombu's private parts, so they are kept together in this module.
+
+Kombu demands a valid TLS certificate, but accepts one for any host name. It can be given a name to
+check, but only one for all URLs of a cluster. So each layer, from ``AmqpConnection`` up to
+``VerifiedConnection``, is overridden to pass down the host name of the current URL. The other
+classes add what kombu has no setting for: a prefetch limit per queue, refusing a compressed body,
+and the name of a worker's control queue.
 """
 
 from collections.abc import Callable
@@ -29,15 +32,17 @@ from notify.stores.broker.amqp_internals import (
     write_acks,
 )
 
-# More than the queues of one worker, which may all pause at once.
+# How many cancelled consumers keep their callbacks. This is more than a worker has queues, since
+# all of those may be paused at once.
 _CANCELLED_KEPT: Final = 100
 
 
 class PrefetchQueue(Queue):
-    """A queue with a prefetch of its own, which writes its name into each message it delivers.
+    """A queue with its own prefetch limit, which adds its name to each message that it delivers.
 
-    Celery declares it at each reconnect. If it is missing, ``on_missing`` first gets its name, and
-    returns whether it may be declared. If not, Celery connects again.
+    Celery declares the queue at each reconnect. If the queue does not exist, ``on_missing`` is
+    first called with its name, and returns whether it may be created. If not, the declaration fails
+    and Celery connects again.
     """
 
     attrs = (*Queue.attrs, ("prefetch", int), ("on_missing", None))  # type: ignore[assignment]
@@ -45,14 +50,17 @@ class PrefetchQueue(Queue):
     on_missing: Callable[[str], bool]
 
     def as_dict(self, recurse: bool = False) -> dict[str, Any]:
-        """Copies take every attribute. ``celery inspect`` asks with ``recurse``, and needs JSON."""
+        """Returns the queue's attributes, which kombu also uses to copy the queue.
+
+        ``celery inspect`` passes ``recurse`` and needs JSON, so the callback is then left out.
+        """
         values: dict[str, Any] = super().as_dict(recurse)
         if recurse:
             del values["on_missing"]
         return values
 
     def declare(self, nowait: bool = False, channel: Any = None) -> Any:
-        # RabbitMQ closes the channel on which it is asked for a missing queue.
+        # Ask on a temporary channel, because RabbitMQ closes the channel if the queue is missing.
         with (channel or self.channel).connection.channel() as asking:
             try:
                 asking.queue_declare(self.name, passive=True)
@@ -92,6 +100,8 @@ class LimitedMessage(pyamqp.Message):
 
 
 class LimitedChannel(pyamqp.Channel):
+    """A channel that delivers ``LimitedMessage`` objects, and can write several acks at once."""
+
     Message: Any = LimitedMessage
     write_acks = write_acks
     _cancelled_tags: tuple[str, ...] = ()
@@ -113,6 +123,8 @@ class LimitedChannel(pyamqp.Channel):
 
 
 class AmqpConnection(pyamqp.Connection):
+    """py-amqp's connection, changed to use ``LimitedChannel`` and, for TLS, ``TlsSocket``."""
+
     def Channel(self, *arguments: Any, **options: Any) -> Any:  # type: ignore[override]
         return LimitedChannel(*arguments, **options)
 
@@ -133,17 +145,20 @@ class AmqpConnection(pyamqp.Connection):
 
 
 class AmqpTransport(pyamqp.Transport):
+    """Kombu's AMQP transport, with verified TLS, reloaded credentials and fewer system calls."""
+
     Connection = AmqpConnection
 
     def on_readable(self, connection: Any, loop: Any) -> None:
-        # A failure shows again in kombu's own read, which knows how to report it.
+        # If nothing could be read, kombu's own read meets the same failure and reports it.
         if not read_arrived(connection):
             super().on_readable(connection, loop)
 
     def establish_connection(self) -> Any:
         """Connects with our TLS options, so that nothing in a URL can turn verification off.
 
-        The transport option ``trusted`` (a PEM file) replaces the authorities of this machine.
+        The transport option ``trusted`` (a PEM file) replaces the certificate authorities that
+        this machine trusts.
         """
         client: Any = self.client
         logins = rotating((client.password_file, client.transport_options.get("trusted")))
@@ -173,17 +188,23 @@ class AmqpTransport(pyamqp.Transport):
 
 
 class AmqpsTransport(AmqpTransport, pyamqp.SSLTransport):
-    """The same for URLs with amqps."""
+    """``AmqpTransport`` for URLs with the scheme amqps."""
 
 
 class VerifiedConnection(KombuConnection):
-    """A connection for one URL or several; kombu chooses the transport anew for each."""
+    """A kombu connection that uses this module's transports, and so verifies host names.
+
+    It may have several URLs, and kombu chooses the transport anew for each.
+    """
 
     password_file: SecretFile | None = None
 
     @classmethod
     def with_password(cls, password_file: SecretFile | None) -> type["VerifiedConnection"]:
-        """A subclass that follows this file. ``celery inspect`` would show a transport option."""
+        """Returns a subclass that takes its password from this file, also after a rotation.
+
+        The password is not a transport option, because ``celery inspect`` would show it.
+        """
         return type(cls.__name__, (cls,), {"password_file": password_file})
 
     def get_transport_cls(self) -> Any:
@@ -193,11 +214,11 @@ class VerifiedConnection(KombuConnection):
 
 
 class ControlMailbox(KombuMailbox):
-    """Has a new queue for each connection.
+    """Celery's remote-control mailbox, changed to use a new queue for each connection.
 
-    Celery's is one for each worker and lives on one node of RabbitMQ. When that node dies, the
-    queue can be neither used nor declared again, and no worker of that name could connect to
-    the nodes that are left.
+    Celery's own queue has a fixed name for each worker, and lives on one node of RabbitMQ. When
+    that node dies, the queue can be neither used nor declared again, so no worker of that name
+    could connect to the remaining nodes.
     """
 
     def get_queue(self, hostname: str) -> Queue:

@@ -1,4 +1,9 @@
-"""A client of RabbitMQ's management API, for what AMQP lacks: policies, alarms, virtual hosts."""
+"""A client of RabbitMQ's HTTP management API, for the tasks that AMQP does not support.
+
+It creates the virtual host, sets policies, reads alarms and queue statistics, and compares the
+broker with the topology (the exchanges, queues, bindings and policies that Notify needs). Setup,
+health checks, metrics and the operator's commands use it.
+"""
 
 import re
 import time
@@ -23,7 +28,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT = 10.0
 _NOT_ALLOWED = "the user lacks a tag or permission"
-# By the "reason" that RabbitMQ gives.
+# Advice for the operator, by the "reason" in RabbitMQ's 401 response. A tag is a user's role.
 _MISSING_TAGS = {
     "Not management user": "the user has no tag, and needs the tag monitoring",
     "Not monitor user": "the user needs the tag monitoring",
@@ -36,6 +41,8 @@ _DOWN_STATES = ("down", "crashed", "stopped", "minority", "noproc")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Node:
+    """One node's API address, and the credentials from its URL."""
+
     base: str
     user: str
     password: str = field(repr=False)
@@ -59,10 +66,11 @@ class QueueStatus:
     ready: int
     unacknowledged: int
     held_back: int
+    """The number of messages that the queue keeps because it could not dead-letter them yet."""
     consumers: int
     arguments: Mapping[str, Any]
     is_down: bool = False
-    """Whether it neither accepts nor delivers messages. Its counts then mean nothing."""
+    """Whether the queue neither accepts nor delivers messages. Its counts then mean nothing."""
 
 
 def is_down(queue: Mapping[str, Any]) -> bool:
@@ -82,10 +90,10 @@ class _Unauthorized(Exception):
 
 
 class Management:
-    """Notify's virtual host through the management API. Raises ``ManagementUnavailable``.
+    """Reads and changes Notify's virtual host through the management API.
 
-    Of the nodes in ``broker.management_url`` the first that answers is used; if none does, the last
-    one's error is raised.
+    A request goes to the first node in ``broker.management_url`` that responds. Methods raise
+    ``ManagementUnavailable``, with the last node's error if no node responds.
     """
 
     def __init__(self, broker: BrokerSettings) -> None:
@@ -94,7 +102,8 @@ class Management:
         self._open(self._logins.current)
 
     def _open(self, login: tuple[str, str | None]) -> None:
-        # requests takes 3 MB, and the API and most commands never ask the management API.
+        # Imported late: requests takes 3 MB of memory, and Notify's own HTTP API and most commands
+        # never use the management API.
         from notify.stores.broker.management_session import open_session
 
         urls, trusted = self._login = login
@@ -183,10 +192,11 @@ class Management:
         return queues
 
     def stopped(self, queues: Iterable[str]) -> set[str]:
-        """Returns those of these existing queues whose only process has stopped.
+        """Returns which of these existing queues have stopped, on a broker with a single node.
 
-        RabbitMQ 4 lists such a queue as running, with its last statistics. Each queue costs a
-        request. A cluster is not asked: it elects another leader, and would wait for a silent node.
+        RabbitMQ 4 still lists a queue whose only process has stopped as running, with its last
+        statistics, so each queue's status takes a request of its own. For a cluster the result is
+        empty: a cluster elects another leader, and the request would wait for a silent node.
         """
         stopped: set[str] = set()
         for name in queues if len(self.ask("/nodes") or []) == 1 else ():
@@ -256,7 +266,7 @@ class Management:
         return lines
 
     def require(self, topology: Topology) -> None:
-        """Raises ``TopologyMismatch`` with every difference."""
+        """Raises ``TopologyMismatch``, listing every difference, unless the broker matches."""
         differences = self.differences(topology)
         if differences:
             raise TopologyMismatch([*differences, "run: notify queues declare"])
@@ -266,7 +276,8 @@ class Management:
 
     def _get(self, path: str) -> Any:
         response = self._request("GET", path)
-        # A node starts a cache for its first listing, and fails others that arrive at that moment.
+        # Retry once. A node sets up a cache during its first listing, and fails other requests that
+        # arrive at that moment.
         if response.status_code == 500:
             response = self._request("GET", path)
         self._checked(response)
@@ -291,7 +302,8 @@ class Management:
             return response
 
         try:
-            # The error of the last node may hide an earlier one's certificate.
+            # After any error, look for rotated credentials or certificates: the last node's error
+            # may hide that an earlier node's certificate was refused.
             return self._logins.call(attempt, lambda _: True)
         except _Unauthorized as refusal:
             return refusal.response
@@ -336,7 +348,7 @@ class Management:
 
 
 def _why_refused(response: "Response") -> str:
-    """RabbitMQ responds with 401 both to a wrong password and to a user who lacks a tag."""
+    """Explains a 401, which RabbitMQ sends both for a wrong password and for a missing tag."""
     try:
         reason = str(response.json()["reason"])
     except (ValueError, KeyError, TypeError):

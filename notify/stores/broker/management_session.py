@@ -1,4 +1,7 @@
-"""The HTTP session through which ``management`` reaches RabbitMQ."""
+"""Creates the HTTP session with which ``management`` calls RabbitMQ's management API.
+
+It is a module of its own so that ``requests`` is imported only by processes that call that API.
+"""
 
 from typing import Any
 
@@ -23,7 +26,7 @@ def open_session(trusted: str | None, *, uses_tls: bool) -> requests.Session:
 class _TlsAdapter(HTTPAdapter):
     """Verifies servers against certificates given as PEM text; requests itself needs a file.
 
-    Without any it trusts the machine's certificate authorities and certifi's.
+    If none are given, it trusts the certificate authorities of this machine and of certifi.
     """
 
     def __init__(self, certificates: str | None) -> None:

@@ -1,7 +1,9 @@
-"""The adapter for pika's internals: its event loop, its output, and its coding of properties.
+"""Keeps all use of the private parts of pika, an AMQP client library, in one module.
 
-pika has no public way to run its loop for one step, to drop a connection whose peer is silent, to
-write several frames at once, or to receive a message with a header that it cannot decode.
+pika has no public way to run its event loop for one step, to drop a connection whose peer is
+silent, to write several frames at once, or to receive a message with a header that it cannot
+decode. The subclasses here add these abilities, and encode headers faster. ``connection`` is built
+on them.
 """
 
 import struct
@@ -21,7 +23,8 @@ _MAX_JOINED_BYTES: Final = 65_536
 # The size that precedes a table, an array or a long string.
 _SIZE: Final = struct.Struct(">I")
 _NO_HEADERS: Final = _SIZE.pack(0)
-# So many levels of an undecodable header are still read, more than the archive keeps.
+# How many levels of nesting are decoded in a header that pika cannot decode whole. This is more
+# than the archive, Notify's SQL database, keeps of a failed message's headers.
 _SALVAGED_LEVELS: Final = 8
 
 
@@ -39,7 +42,9 @@ class SteppedLoop(IOLoop):
 
 
 class JoiningConnection(pika.SelectConnection):
-    """Writes the frames that pika makes while ``joining`` is set in one piece, with ``flush``.
+    """A pika connection that can buffer outgoing frames, and write them together.
+
+    Frames are buffered while ``joining`` is set, until ``flush`` or until the buffer is full.
 
     pika makes three system calls for each message, and each one lets another thread take the GIL.
     """
@@ -60,13 +65,19 @@ class JoiningConnection(pika.SelectConnection):
             super()._adapter_emit_data(data)
 
     def cut(self) -> None:
-        """Closes the socket; ``close`` needs an answer: github.com/pika/pika/issues/1706."""
+        """Closes the socket at once.
+
+        pika's ``close`` waits for the peer's reply: github.com/pika/pika/issues/1706.
+        """
         self._terminate_stream(ConnectionAbortedError())
         self.ioloop.process_timeouts()
 
 
 class MessageProperties(pika.BasicProperties):
-    """A message's properties. The encoding of its common headers is reused between messages."""
+    """The AMQP properties of an outgoing message.
+
+    The headers that many messages share (``Message.common``) are encoded once and reused.
+    """
 
     _last_common: tuple[Mapping[str, Any], bytes] = {}, b""
 
@@ -89,7 +100,7 @@ class MessageProperties(pika.BasicProperties):
     def _table(self, headers: Mapping[str, Any]) -> bytes:
         pieces: list[bytes] = []
         for name, value in headers.items():
-            if type(value) is str:  # as most are; pika would make four calls for it
+            if type(value) is str:  # the usual case, for which pika would make four calls
                 text = value.encode()
                 pieces += _encoded_name(name), b"S", _SIZE.pack(len(text)), text
             else:
@@ -106,10 +117,11 @@ def _encoded_name(name: str) -> bytes:
 
 
 class TolerantProperties(pika.BasicProperties):
-    """Received properties, in which an undecodable header value is ``{UNDECODABLE: bytes}``.
+    """The AMQP properties of a received message, decoded even if a header is unreadable.
 
-    RabbitMQ accepts a table nested a thousand levels deep, and pika reads only 32. It would discard
-    such a message, which would then never be archived.
+    Such a header's value becomes ``{UNDECODABLE: bytes}``. RabbitMQ accepts a table nested a
+    thousand levels deep, while pika reads only 32. pika would discard such a message, which would
+    then never be stored in the archive.
     """
 
     def decode(self, encoded: bytes, offset: int = 0) -> Any:
@@ -129,18 +141,19 @@ class TolerantProperties(pika.BasicProperties):
 
 
 def tolerate_undecodable_headers() -> None:
-    """Makes pika use ``TolerantProperties`` in this process; a connection cannot choose."""
+    """Makes pika use ``TolerantProperties`` in the whole process, as it has no narrower setting."""
     pika.spec.props[pika.BasicProperties.INDEX] = TolerantProperties
 
 
 def _sized(encoded: bytes, offset: int) -> tuple[bytes, int]:
-    """Returns the content that follows a size, and its end."""
+    """Reads a value that is prefixed with its length. Returns its bytes and their end offset."""
     start = offset + _SIZE.size
     end = start + _SIZE.unpack_from(encoded, offset)[0]
     return encoded[start:end], end
 
 
 def _salvage_table(content: bytes, levels: int) -> dict[Any, Any]:
+    """Decodes an AMQP table as far as possible, to a depth of ``levels``."""
     table, offset = {}, 0
     try:
         while offset < len(content):

@@ -1,15 +1,15 @@
-"""Confirmed publishing: one by one from any thread or greenlet, or many with a window of confirms.
+"""Publishes messages to RabbitMQ, and waits until RabbitMQ confirms that it has stored them.
 
     with closing(Publisher(settings.broker)) as publisher:
         publisher.publish(EXCHANGE, encode(envelope, now=now))
 
-The two ways are independent, and can be read one at a time:
+There are two independent ways to publish. ``publish`` takes one message from any thread or
+greenlet, and hands it to ``_SharedConnection``, whose background thread does the I/O.
+``publish_many`` takes a stream of messages, and uses ``_Window`` to keep a limited number of them
+unconfirmed at once. Its caller does the I/O, on a connection from a pool.
 
-    publish       _SharedConnection  callers queue their messages, and its thread does the I/O
-    publish_many  _Window            the caller does the I/O, on a connection that it borrows
-
-Both publish a message again if its connection is lost, so it may be queued twice; the ledger keeps
-it from being sent twice.
+Both publish a message again if the connection is lost, so the message may be queued twice. It is
+still sent only once, because workers record each notification's state in Redis (the ledger).
 """
 
 import logging
@@ -53,7 +53,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-# A load balancer or firewall may have dropped an idle connection without a word.
+# Seconds after which an idle connection is given up, because a load balancer or firewall may have
+# dropped it silently.
 _MAX_IDLE: Final = 30.0
 _MAX_IDLE_CONNECTIONS: Final = 8
 # Seconds between tries to connect. ``publish`` doubles the pause up to the maximum.
@@ -61,8 +62,8 @@ _PAUSE: Final = 0.1
 _MAX_PAUSE: Final = 1.0
 # Seconds that ``close`` waits for the background thread to close its connection.
 _CLOSE_TIMEOUT: Final = 2.0
-# ``publish_many`` writes a batch at this many messages, at one of this many bytes, or after this
-# many seconds.
+# ``publish_many`` writes its batch when the batch has this many messages, when one message has this
+# many bytes, or after this many seconds.
 _BATCH_SIZE: Final = 64
 _LARGE_BODY: Final = 65_536
 _LINGER: Final = 0.02
@@ -70,7 +71,7 @@ _LINGER: Final = 0.02
 _WINDOW_BYTES: Final = 8_000_000
 
 _WORK_QUEUES: Final = {work_queue(channel, p) for channel in CHANNELS for p in PRIORITIES}
-# The first match counts.
+# The metric label for each type of error. The first match counts.
 _OUTCOMES: Final[tuple[tuple[type[NotifyError], str], ...]] = (
     (Unroutable, "unroutable"),
     (QueueFull, "refused"),
@@ -91,7 +92,10 @@ class Outgoing:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PublishResult:
-    """``error`` is None when a majority of brokers has the message."""
+    """The outcome for the ``Outgoing`` message with this ``key``.
+
+    ``error`` is None if a majority of RabbitMQ's nodes has the message.
+    """
 
     key: Any
     error: NotifyError | None = None
@@ -99,7 +103,10 @@ class PublishResult:
 
 @dataclass(frozen=True, slots=True)
 class AtHand:
-    """Items for ``publish_many`` from a source that never waits, such as a list."""
+    """Marks items for ``publish_many`` as coming from a source that never waits, such as a list.
+
+    ``publish_many`` then needs no background thread to flush a partial batch.
+    """
 
     items: Iterable[Outgoing]
 
@@ -108,7 +115,7 @@ class AtHand:
 
 
 class Publisher:
-    """Publishes with confirms. Safe in threads and after fork.
+    """Publishes messages with confirms. Threads may share it, and it still works after a fork.
 
     ``publish_many`` takes a third of the processor time of ``publish``, because it does not pass
     each message to another thread.
@@ -118,16 +125,17 @@ class Publisher:
         """Connects only when it first publishes. ``metrics`` counts the outcomes of ``publish``."""
         self._broker = broker
         self._metrics = metrics
-        # By process: sockets, locks and threads belong to the one that made them.
+        # Connections by process id, because a forked child cannot use its parent's sockets, locks
+        # and threads.
         self._processes: dict[int, _Connections] = {}
         self._refusals = Refusals()
 
     def publish(self, exchange: str, message: Message, *, timeout: float | None = None) -> None:
-        """Returns when RabbitMQ has confirmed the message. A greenlet parks until then.
+        """Publishes one message, and returns when RabbitMQ has confirmed it.
 
-        ``timeout`` in seconds bounds everything, connecting included. A publish whose
-        connection is lost is repeated within it. Raises ``Unroutable``, ``QueueFull``,
-        ``Unconfirmed``, ``BrokerBlocked`` or ``BrokerUnavailable``.
+        In a greenlet, the wait does not block the event loop. ``timeout`` in seconds covers
+        everything, including connecting and publishing again after a lost connection. Raises
+        ``Unroutable``, ``QueueFull``, ``Unconfirmed``, ``BrokerBlocked`` or ``BrokerUnavailable``.
         """
         deadline = time.monotonic() + (timeout or self._broker.confirm_timeout)
         try:
@@ -180,7 +188,11 @@ class Publisher:
     def _publish_with_retries(
         self, exchange: str, message: Message, deadline: float, *, written: bool
     ) -> None:
-        """``written`` says that RabbitMQ may have the message already."""
+        """Connects and publishes, with backoff, until it succeeds or the deadline is reached.
+
+        ``written`` says that RabbitMQ may have the message already. A failure is then reported as
+        ``Unconfirmed``.
+        """
         earlier: BrokerUnavailable | None = None
 
         def publish_once() -> None:
@@ -223,11 +235,11 @@ class Publisher:
     def publish_many(
         self, items: Iterable[Outgoing], *, window: int = 500, timeout: float | None = None
     ) -> Iterator[PublishResult]:
-        """Publishes with up to ``window`` unconfirmed at once; yields one result for each.
+        """Publishes the items, with up to ``window`` unconfirmed at once, and yields each result.
 
-        Results come in the order of the confirms. ``timeout`` in seconds bounds the wait
-        for the next confirm, after which all that are outstanding are ``Unconfirmed``. Time
-        spent in ``items`` or in the caller does not count.
+        Results come in the order of the confirms. ``timeout`` in seconds limits the wait for the
+        next confirm, after which all outstanding messages are ``Unconfirmed``. Time spent in
+        ``items`` or in the caller does not count.
         """
         timeout = timeout or self._broker.confirm_timeout
         pending = _Window(self._acquire, self._avoid, self._explain, window, timeout)
@@ -274,7 +286,7 @@ class Publisher:
         return self._connect(deadline)
 
     def _shared(self, deadline: float) -> "_SharedConnection":
-        """The connection for ``publish``. One caller connects while the others wait."""
+        """Returns the connection for ``publish``. If there is none, one caller opens it for all."""
         connections, began = self._connections(), time.monotonic()
         if connections.shared is not None and not connections.shared.retired:
             return connections.shared
@@ -283,7 +295,8 @@ class Publisher:
         try:
             if connections.shared is None or connections.shared.retired:
                 if connections.failed_at > began and (failure := connections.failure):
-                    # Another caller has just failed; a thousand must not each try in turn.
+                    # Another caller has just failed to connect. Reuse its error, so that a thousand
+                    # waiting callers do not each try in turn.
                     raise type(failure)(str(failure)).lasting_if(failure.lasting)
                 try:
                     connections.shared = _SharedConnection(in_thread(self._connect, deadline))
@@ -318,10 +331,10 @@ class Publisher:
 def _cause(
     earlier: BrokerUnavailable | None, latest: BrokerUnavailable, deadline: float
 ) -> BrokerUnavailable:
-    """Which of two failed tries to report.
+    """Chooses which of two failed tries to report. It is normally the latest.
 
-    A try that ran into the deadline says nothing about the cause, and a passing fault must not
-    hide a wrong password or a bad certificate.
+    A lasting error, such as a wrong password or a bad certificate, takes precedence over a
+    temporary one. A try that ran into the deadline says nothing about the cause.
     """
     if earlier is None:
         return latest
@@ -370,8 +383,9 @@ class _Answer:
 class _SharedConnection:
     """A connection over which any number of threads and greenlets publish one message each.
 
-    Its own thread sends and receives, and is the only one that touches the connection. It ends when
-    the connection is lost or has been idle for long, or was retired and nobody waits any more.
+    A background thread sends and receives, and no other thread touches the connection. That thread
+    ends when the connection is lost, has been idle for ``_MAX_IDLE``, or is retired (closed to new
+    messages) and has no caller waiting.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -396,7 +410,8 @@ class _SharedConnection:
         if first:
             self.connection.wake()
         if not answer.arrived.wait(deadline - time.monotonic()):
-            # The connection may be half open. It stays for others, whose confirms may still come.
+            # The connection may be half open, so it takes no new messages. It is not closed yet,
+            # because other callers' confirms may still come.
             self.retire()
             raise self.connection.timeout_error()
         if answer.error is not None:
@@ -432,7 +447,7 @@ class _SharedConnection:
             for answer, exchange, message in new:
                 try:
                     connection.publish(answer, exchange, message)
-                except Exception as error:  # what AMQP cannot express; nothing was sent
+                except Exception as error:  # the message cannot be encoded; nothing was sent
                     answer.put(error)
             connection.run()
             answers, connection.answers = connection.answers, []
@@ -465,11 +480,11 @@ class _Window:
         self._size = size
         self._timeout = timeout
         self._connection: Connection | None = None
-        # Why no connection could be made, until one is or the messages fail.
+        # Why connecting has failed. Cleared when a connection is made or the messages are given up.
         self._failure: BrokerUnavailable | None = None
         self._unsent: list[Outgoing] = []
-        # Messages that a doubtful connection refused. When no others are unconfirmed they are
-        # published on a new connection, whose answer is final.
+        # Messages whose refusal may be the connection's fault (see ``Connection.doubtful``). When
+        # no others are unconfirmed, they are published on a new connection, whose answer is final.
         self._to_repeat: list[Outgoing] = []
         self._refused: set[str] = set()
         # Guards all state. The calling thread holds it except while it fetches the next item or
@@ -496,7 +511,7 @@ class _Window:
         return False
 
     def put_at_hand(self, item: Outgoing) -> bool:
-        """Like ``put``, if the next message or the end follows at once. That needs no thread."""
+        """Like ``put``, but without the flushing thread, for a source that never waits."""
         self._unsent.append(item)
         return (
             len(self._unsent) >= _BATCH_SIZE
@@ -523,7 +538,8 @@ class _Window:
         """Stops the background thread and returns the connection, which may not be idle yet."""
         with self._lock:
             self._ended = True
-            # Not joined: the garbage collector may run this in that very thread.
+            # The thread is not joined, because the garbage collector may call ``end`` from that
+            # very thread.
             self._lingering.set()
             connection, self._connection = self._connection, None
         return connection

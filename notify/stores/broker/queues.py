@@ -1,7 +1,8 @@
-"""Declares the topology, and counts the ready messages and the consumers of queues.
+"""Creates Notify's exchanges, queues and bindings in RabbitMQ, and counts what queues hold.
 
-The counts come from passive declarations and are exact; those of the management API are some
-seconds old.
+The counts are of consumers and of ready messages, which are those that no consumer has taken yet.
+They come from passive declarations over AMQP and are exact, whereas the counts of the management
+API are some seconds old.
 """
 
 import threading
@@ -18,16 +19,17 @@ from notify.errors import BrokerUnavailable, TopologyMismatch
 from notify.stores.broker.connection import Connection, connect
 from notify.stores.broker.topology import Topology
 
-# Seconds: how long ``SharedDepths`` waits for an answer, and then leaves RabbitMQ alone.
+# How many seconds ``SharedDepths`` waits for RabbitMQ's reply, and for how many seconds it stops
+# asking after a failure.
 _PATIENCE: Final = 1.0
 _SILENCE: Final = 5.0
 
 
 def declare(broker: BrokerSettings, topology: Topology) -> None:
-    """Declares all of ``topology``; what exists already stays as it is.
+    """Creates the exchanges, queues and bindings of ``topology``; existing ones stay as they are.
 
-    RabbitMQ has ``broker.confirm_timeout`` for the connection and for each answer. Raises
-    ``TopologyMismatch`` naming what exists with other properties, and ``BrokerUnavailable``.
+    Connecting and each reply may take up to ``broker.confirm_timeout``. Raises ``TopologyMismatch``
+    if something exists with other properties, and ``BrokerUnavailable``.
     """
     declared, timeout = "", broker.confirm_timeout
     with closing(connect(broker.model_copy(update={"connect_timeout": timeout}))) as connection:
@@ -52,7 +54,7 @@ def declare(broker: BrokerSettings, topology: Topology) -> None:
                 declared = f"binding of {binding.queue} to {binding.exchange}"
                 call("queue_bind", binding.queue, binding.exchange, routing_key=binding.routing_key)
         except BrokerUnavailable as error:
-            # A lost connection is no refusal.
+            # Only a refusal by RabbitMQ is a mismatch. A lost connection is not.
             if isinstance(refusal := error.__cause__, ChannelClosedByBroker):
                 raise TopologyMismatch([f"{declared}: {refusal.reply_text}"]) from error
             raise
@@ -124,7 +126,10 @@ class QueueDepth:
 
 
 class SharedDepths:
-    """Counts ready messages for decisions that can do without the answer. Thread-safe."""
+    """A thread-safe ``QueueDepth`` for callers that would rather have no count than wait for it.
+
+    It uses a short timeout, and stops asking RabbitMQ for a few seconds after a failure.
+    """
 
     def __init__(self, broker: BrokerSettings) -> None:
         self._depth = QueueDepth(broker.model_copy(update={"connect_timeout": _PATIENCE}))
@@ -142,7 +147,7 @@ class SharedDepths:
         with self._lock:
             if time.monotonic() < self._silent_until:
                 return None
-            # RabbitMQ may have closed a connection that was idle.
+            # Try twice, because RabbitMQ may have closed a connection that was idle.
             counts = self._depth.counts(queue) or self._depth.counts(queue)
             if counts is None:
                 self._silent_until = time.monotonic() + _SILENCE

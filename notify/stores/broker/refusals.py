@@ -1,4 +1,9 @@
-"""Tells a queue that is down from one that is full. RabbitMQ refuses a message alike for both."""
+"""Finds out whether RabbitMQ has refused a message because its queue is full or is down.
+
+RabbitMQ sends the same negative confirm in both cases, but the remedies differ. So after a refusal,
+``Publisher`` has this module look at the queue's counts and choose between ``QueueFull`` and its
+subclass ``QueueDown``.
+"""
 
 import math
 import time
@@ -12,7 +17,7 @@ from notify.runtime.loop import in_thread
 from notify.stores.broker.connection import connect
 from notify.stores.broker.topology import ARCHIVER_QUEUES, EXCHANGE, direct_to_queue
 
-# Seconds: the limit for one check, and how long its result counts.
+# The timeout for one check of a queue, and how long its result is reused, both in seconds.
 _PATIENCE: Final = 1.0
 _VALID_FOR: Final = 1.0
 
@@ -41,6 +46,7 @@ class Refusals:
 
 
 def _queue_of(exchange: str, message: Message) -> str | None:
+    """Returns the name of the queue that a message was meant for, or None if that is unknown."""
     if exchange == EXCHANGE:
         return direct_to_queue(message)[1].routing_key
     if exchange in ARCHIVER_QUEUES:  # each has an exchange of its name
@@ -49,9 +55,10 @@ def _queue_of(exchange: str, message: Message) -> str | None:
 
 
 def _is_down(broker: BrokerSettings, queue: str, deadline: float) -> bool:
-    """Whether RabbitMQ counts neither messages nor consumers for a queue that has refused.
+    """Whether a queue that has just refused a message is down, rather than full.
 
-    A full queue has messages, or a consumer that has taken them since.
+    A queue that is down reports neither messages nor consumers. A full queue has messages, or a
+    consumer that has taken them since.
     """
     try:
         with closing(connect(broker, deadline=deadline)) as connection:

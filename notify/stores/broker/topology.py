@@ -1,4 +1,9 @@
-"""Exchanges, queues, bindings and policies as data. No I/O.
+"""Describes the RabbitMQ exchanges, queues, bindings and policies that Notify needs. No I/O.
+
+There are three kinds of queue. Workers consume the *work queues*, of which there is one for each
+channel (such as email or SMS) and priority. A *delay queue* keeps a message for a fixed time, as
+before a retry, and then returns it to its work queue. The remaining queues carry failed messages,
+delivery receipts and other data to the *archiver*, the process that fills the SQL database.
 
 Settings that prevent loss (queue type, dead lettering, overflow) are queue arguments, so a queue
 cannot exist without them. Settings that operators tune are policies.
@@ -23,8 +28,9 @@ INBOX: Final = "notify.inbox"
 REPLIES: Final = "notify.replies"
 CONTENT: Final = "notify.content"
 ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS, INBOX, REPLIES, CONTENT)
-"""What the archiver may consume. Each queue is fed by an exchange of the same name."""
-# Kept content is dispensable, and must not fill the disk that the notifications need.
+"""The queues that the archiver may consume. Each is fed by an exchange of the same name."""
+# The content queue carries copies of sent messages for the archive. They are dispensable, and must
+# not fill the disk that the notifications need.
 _CONTENT_LIMITS: Final = {
     "x-max-length-bytes": 128 * 2**20,
     "x-overflow": "reject-publish",
@@ -75,15 +81,17 @@ class Topology:
     delivery_limit: int
 
     def policies(self, version: tuple[int, ...]) -> tuple[Policy, ...]:
-        """The policies for a broker of ``version``, for example (4, 0, 5).
+        """Returns the policies for a RabbitMQ of this ``version``, for example (4, 0, 5).
 
         The archiver's queues must never drop a message. From 4.0 a quorum queue has a delivery
         limit of 20 unless that is set to -1, a value that earlier versions do not know.
 
         From 4.3 a queue waits a minute before it redelivers what it handed out through a node that
-        died; earlier versions do not wait. The claim in the ledger makes a short wait safe.
+        died; earlier versions do not wait. The policy shortens that wait. This is safe because a
+        worker claims each notification in Redis before sending, so a second copy is not sent.
 
-        From 3.12 a policy can be for quorum queues only. Amazon MQ adds ``ha-mode`` to any other.
+        From 3.12 a policy can be limited to quorum queues. That is needed on Amazon MQ, which adds
+        ``ha-mode`` to any other policy, so that quorum queues ignore it.
         """
         redelivery = {"consumer-disconnected-timeout": 5000} if version >= (4, 3) else {}
         work = Policy(
@@ -111,10 +119,10 @@ class Topology:
 def archiver_queues(
     pairs: Sequence[tuple[str, str]], *, replies: bool = False, content: bool = False
 ) -> tuple[str, ...]:
-    """The archiver's queues on a site with these (channel, priority) pairs.
+    """Returns the archiver's queues for an installation with these (channel, priority) pairs.
 
     ``replies`` says whether a provider has a ``replies_callback``, and ``content`` whether a
-    channel keeps content.
+    channel archives the content of its messages.
     """
     needed = {INBOX: any(channel == INBOX_CHANNEL for channel, _ in pairs), REPLIES: replies}
     needed[CONTENT] = content
@@ -134,8 +142,8 @@ def build(
     exchanges = [
         *(Exchange(name=name) for name in archived),
         Exchange(name=EXCHANGE),
-        # A returning message whose queue is gone is archived. Otherwise it would stay at the
-        # head of its delay queue, and 32 such messages would stop that queue.
+        # A delayed message whose work queue is gone goes to the dead-letter queue. Otherwise it
+        # would stay at the head of its delay queue, and 32 such messages would stop that queue.
         Exchange(name=RETURN_EXCHANGE, arguments={"alternate-exchange": DEAD}),
     ]
     limits = {CONTENT: _CONTENT_LIMITS}
@@ -169,7 +177,7 @@ def build(
 
 
 def _lossless(dead_letter_exchange: str) -> dict[str, Any]:
-    """At-least-once dead lettering takes effect only with all of these together."""
+    """Returns the queue arguments for at-least-once dead lettering, which needs all four."""
     return {
         "x-queue-type": "quorum",
         "x-dead-letter-exchange": dead_letter_exchange,
@@ -184,9 +192,10 @@ def work_queue(channel: str, priority: str) -> str:
 
 
 def direct_to_queue(message: Message) -> tuple[str, Message]:
-    """Routes one of Notify's own messages to its work queue; returns exchange and message.
+    """Addresses a message directly to its work queue, and returns the exchange and the message.
 
-    It uses RabbitMQ's default exchange, to which publishers may not write.
+    This is for messages that Notify itself publishes. They use RabbitMQ's default exchange, to
+    which applications may not write.
     """
     channel, priority = message.routing_key.split(".")
     return "", replace(message, routing_key=work_queue(channel, priority))

@@ -1,12 +1,18 @@
-"""Tenants' accounts at providers.
+"""Stores tenants' own accounts at providers in Redis, and tracks whether each account works.
 
-PREFIX:tenant:ID           its field "account:PROVIDER" has a ``StoredAccount`` as JSON
-PREFIX:account-numbers     a hash from "CHANNEL:NUMBER" to "TENANT PROVIDER"; an entry counts only
-                           while that account has the number
-PREFIX:account-health:ID   a hash from a provider to JSON, for the accounts whose last send failed
+A tenant is a customer on whose behalf an application sends. With an account, its messages go
+through a provider (a sending service) with its own credentials. Each account has a circuit breaker:
+after repeated failures, sends through the account pause until a trial send succeeds.
 
-The first is written through the change log, and the second is rebuilt from it. A lost third only
-closes the breakers.
+    PREFIX:tenant:ID           the field "account:PROVIDER" has a ``StoredAccount`` as JSON
+    PREFIX:account-numbers     a hash from "CHANNEL:NUMBER" to "TENANT PROVIDER", to find the
+                               tenant that a reply was sent to; an entry counts only while that
+                               account has the number
+    PREFIX:account-health:ID   a hash from a provider to the health of the tenant's account, as
+                               JSON, for the accounts that are failing or slowed down
+
+Accounts are written through the change log (``changes``), from which they can be restored, and the
+index of numbers is rebuilt from them. Losing the health only closes the breakers.
 """
 
 import json
@@ -30,9 +36,11 @@ from notify.stores.directory.tenants import (
 from notify.stores.redis.commands import Command, GroupScript, Script
 from notify.stores.redis.connection import Replication, SharedRedis
 
-# A provider's slow-down has ended after so many seconds: its longest pause, and the recovery.
+# Seconds for which an account counts as slowed after its provider has asked for a lower rate. This
+# covers the longest pause and the recovery after it.
 _SLOWED_FOR: Final = 600
 
+# A Lua function that returns the tenant and the provider of the account that has a number, if any.
 _OWNER: Final = f"""
 local function owner_of(prefix, channel, number)
   local entry = redis.call('HGET', prefix .. 'account-numbers', channel .. ':' .. number)
@@ -46,8 +54,11 @@ local function owner_of(prefix, channel, number)
 end
 """
 
-# KEYS: the log, its state, the tenant and its accounts' health. ARGV: the prefix, the tenant's id,
-# the provider, the author, the sealed values that the caller has seen, and the new stored form.
+# Stores or deletes an account, unless it has changed since the caller read it. Returns a result of
+# ``AccountStore.write``, or "restoring" while Redis waits for lost data to be restored.
+# KEYS: the change log, the restore state, the tenant, and the health of its accounts.
+# ARGV: the prefix, the tenant's id, the provider, the change's author, the encrypted values that
+# the caller has read, and the new account as JSON.
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -78,7 +89,8 @@ return 'ok'
 """
 )
 
-# A member's keys: the tenant and its accounts' health.
+# Reads tenants' accounts and their health, for several calls at once. Each call's keys are the
+# tenant and the health of its accounts.
 _READ: Final = GroupScript(f"""
 return for_each_member(function(k)
   local flat, own = redis.call('HGETALL', KEYS[k + 1]), {{}}
@@ -92,6 +104,7 @@ return for_each_member(function(k)
 end)
 """)
 
+# Returns the tenant whose account at the provider has one of the numbers.
 # ARGV: the prefix, the channel, the provider, and the numbers.
 _FIND: Final = Script(
     _OWNER
@@ -104,8 +117,11 @@ return false
 """
 )
 
-# KEYS: the tenant and its accounts' health. ARGV: the provider, the ``changed_at`` of the account
-# with which the caller has sent, and the time. Times are strings, which cjson does not round.
+# The start of each script that updates an account's health. It ends the script if the account has
+# been stored again since the send. Times are stored as strings, which cjson does not round.
+# KEYS: the tenant, and the health of its accounts.
+# ARGV: the provider, the ``changed_at`` of the account with which the caller has sent, and the
+# time.
 _HEALTH: Final = f"""
 local provider, now = ARGV[1], tonumber(ARGV[3])
 local stored = redis.call('HGET', KEYS[1], '{ACCOUNT_FIELD}' .. provider)
@@ -115,8 +131,9 @@ local function after(seconds) return string.format('%.0f', now + seconds * 10000
 local function save() redis.call('HSET', KEYS[2], provider, cjson.encode(health)) end
 """
 
-# Further ARGV: as how many failures it counts, what it says to the breaker, 1 for a trial, and the
-# breaker's shortest and longest time.
+# Counts a failed send, and opens the breaker if necessary; see ``AccountStore.remember_failure``.
+# Further ARGV: ``failures``, ``result``, 1 for a trial send, and the shortest and the longest time
+# for which the breaker stays open.
 _FAIL: Final = Script(
     _HEALTH
     + f"""
@@ -138,6 +155,7 @@ return {{health.since or 0, health.reported and 1 or 0}}
 """
 )
 
+# Forgets an account's failures after a successful send, but keeps a slow-down that has not ended.
 _SUCCEED: Final = Script(
     _HEALTH
     + """
@@ -147,7 +165,8 @@ save()
 """
 )
 
-# Further ARGV: for how many seconds no other trial follows; 0 gives a trial back.
+# Returns 1 if the breaker is closed, or if a trial send is due, which it reserves for the caller.
+# Further ARGV: the seconds for which nobody else gets a trial; 0 releases the reservation.
 _TAKE_TRIAL: Final = Script(
     _HEALTH
     + """
@@ -168,8 +187,8 @@ _MARK_REPORTED: Final = Script(
 class AccountStore:
     """Stores tenants' accounts and their health in Redis.
 
-    Thread-safe. Methods raise ``LedgerUnavailable``. A result of a send is ignored if its account
-    has been stored again since.
+    Thread-safe. Methods raise ``LedgerUnavailable`` if Redis fails. The result of a send is ignored
+    if its account has been stored again since the send.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
@@ -178,10 +197,11 @@ class AccountStore:
         self._prefix = prefix
 
     def write(self, tenant: str, seen: StoredAccount | None, new: StoredAccount, *, by: str) -> str:
-        """Stores an account, unless it has changed since it was ``seen``.
+        """Stores the ``new`` account, unless the stored one differs from ``seen``.
 
-        Storing a deleted one erases the tenant's history. Returns "ok", "changed", "no tenant",
-        or "taken" if another account has one of its numbers.
+        ``seen`` is what the caller has read, and ``by`` is the change's author. Storing an account
+        that is marked as deleted also erases the tenant's earlier changes from the history. Returns
+        "ok", "changed", "no tenant", or "taken" if another account has one of its numbers.
         """
         prefix = self._prefix
         text = json.dumps({k: v for k, v in asdict(new).items() if v and k != "provider"})
@@ -194,7 +214,10 @@ class AccountStore:
         return written.reply
 
     def tenant_with_number(self, channel: str, provider: str, keys: Collection[str]) -> str | None:
-        """Returns the tenant whose account at the provider has one of these ``number_key``."""
+        """Returns the tenant whose account at the provider has one of these numbers, or None.
+
+        ``keys`` are the numbers in the form that ``number_key`` returns.
+        """
         arguments = f"{self._prefix}:", channel, provider, *keys
         found: Command[str | None] = _FIND.command((), arguments, read_only=True)
         self._redis.execute(found)
@@ -205,7 +228,10 @@ class AccountStore:
         return self.read(tenant)[1]
 
     def read(self, tenant: str) -> tuple[dict[str, StoredAccount], dict[str, AccountHealth]]:
-        """Returns a tenant's ``accounts`` and their ``health``. Concurrent calls are one script."""
+        """Returns a tenant's accounts and their health, both by provider.
+
+        Concurrent calls are combined into one call of the script.
+        """
         command: Command[list[list[str]]] = _READ.command(self._keys(tenant), read_only=True)
         self._redis.execute(command)
         fields, health = command.reply
@@ -222,11 +248,11 @@ class AccountStore:
         result: str,
         is_trial: bool,
     ) -> tuple[int, bool]:
-        """Counts a failed send as so many ``failures``.
+        """Records a failed send, which adds ``failures`` to the account's consecutive failures.
 
         ``result`` is "failed" for an outage, "" if the breaker ignores the failure, and anything
-        else for a refusal. Returns since when the account is failing, or 0, and whether that has
-        been reported.
+        else for a refusal. Returns the time since which the account has been failing (epoch
+        microseconds, or 0 if it is not failing), and whether ``mark_reported`` was called for that.
         """
         result = result if breaker.enabled else ""
         arguments = failures, result, int(is_trial), breaker.open_for, breaker.longest
@@ -234,20 +260,26 @@ class AccountStore:
         return int(since), bool(is_reported)
 
     def success_command(self, tenant: str, account: StoredAccount) -> Command[Any]:
-        """Returns the command that ends an account's failures."""
+        """Returns the command that resets an account's failures after a successful send."""
         return _SUCCEED.command(self._keys(tenant), _arguments(account), optional=True)
 
     def take_trial(self, tenant: str, account: StoredAccount, seconds: float) -> bool:
-        """Returns whether the caller may try the account. Nobody else may for ``seconds``."""
+        """Reserves the trial send of an open breaker, and returns whether the caller may send.
+
+        Nobody else gets a trial for ``seconds``.
+        """
         return bool(self._run(_TAKE_TRIAL, tenant, account, seconds))
 
     def return_trial(self, tenant: str, account: StoredAccount) -> None:
+        """Releases a trial that the caller has not used, so that another send can take it."""
         self._run(_TAKE_TRIAL, tenant, account, 0)
 
     def record_slow_down(self, tenant: str, account: StoredAccount) -> None:
+        """Records that the provider has asked this account to send at a lower rate."""
         self._run(_SLOW_DOWN, tenant, account)
 
     def mark_reported(self, tenant: str, account: StoredAccount, since: int) -> None:
+        """Records that the failure which began at ``since`` has been reported."""
         self._run(_MARK_REPORTED, tenant, account, since)
 
     def _run(self, script: Script, tenant: str, account: StoredAccount, *arguments: Any) -> Any:

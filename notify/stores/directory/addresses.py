@@ -1,11 +1,15 @@
-"""The index from an address to the stored people who have it.
+"""An index in Redis that finds the stored people who have an address, such as a phone number.
 
-    PREFIX:addresses            a sorted set of "ADDRESS:PERSON", both as hashes, read by prefix;
-                                the member "filled" says that a sweep has reached its end
-    PREFIX:addresses:current    a hash from "PERSON:CHANNEL" to the hash of the indexed address
+People are stored under the hash of their id, so without the index such a search would have to read
+all of them. ADDRESS and PERSON below are the hashes of an address and of a person's id.
 
-The scripts that write a person maintain it. 0.3 and earlier did not, so the archiver repairs
-it, and ``PersonStore.having`` checks each candidate. A device needs no entry: it has an owner.
+    PREFIX:addresses            a sorted set of "ADDRESS:PERSON", searched by prefix; the member
+                                "filled" says that a full ``sweep`` has been completed
+    PREFIX:addresses:current    a hash from "PERSON:CHANNEL" to the ADDRESS that is indexed
+
+The Lua scripts that write a person also update the index. Release 0.3 and earlier did not, so the
+archiver (a background process) repairs the index, and ``PersonStore.having`` checks each candidate.
+Push devices are not indexed, because each device's own key names its owner.
 """
 
 import json
@@ -20,6 +24,7 @@ from notify.stores.redis.connection import Command, Script, SharedRedis, transla
 _PAGE: Final = 1000
 _FILLED: Final = "filled"
 
+# A Lua function that replaces a person's index entry for one channel.
 INDEX_FUNCTIONS: Final = """
 -- `address` is a hash, or empty if the person has no address on the channel.
 local function index_address(prefix, person, channel, address)
@@ -37,8 +42,9 @@ local function index_address(prefix, person, channel, address)
 end
 """
 
-# ARGV: the prefix, and rows of person, channel, address and its hash. An address that has changed
-# since it was read is left to whoever has changed it.
+# Indexes the given addresses. It skips an address that has changed since the caller read it,
+# because the writer of that change updates the index.
+# ARGV: the prefix, and a JSON list of rows: a person's hash, a channel, an address and its hash.
 _REPAIR: Final = Script(
     INDEX_FUNCTIONS
     + """
@@ -73,9 +79,9 @@ class AddressIndex:
         self._key = f"{prefix}:addresses"
 
     def candidates(self, channel: str, key: str) -> Iterator[list[str]]:
-        """Yields pages of the hashes of the people who may have the address with this hash.
+        """Yields, in pages, the hashes of the people who may have the address with hash ``key``.
 
-        If no archiver has filled the index yet, the first call does.
+        If the index has never been filled, this call fills it first.
         """
         client: Any = self._redis.client
         with translated(client):
@@ -120,6 +126,6 @@ class AddressIndex:
         self._redis.execute(Command[int]("ZADD", self._key, 0, _FILLED))
 
     def repair_all(self) -> None:
-        """Makes a whole ``sweep``."""
+        """Repairs the whole index in one call, by running ``sweep`` to its end."""
         for _ in self.sweep():
             pass

@@ -1,12 +1,18 @@
-"""How cancellations are stored in Redis, as one of the ``expiring_subjects``.
+"""The Redis keys and Lua scripts that store cancellations, for ``stores.ledger.cancellations``.
 
-    cancelled          what claims read: the JSON of each cancellation, by its selector
-    cancellation:HASH  the subject of the change log; HASH is that of the selector
+A cancellation tells workers not to send the queued notifications that match its *selector*, which
+is a kind and a value, such as "template welcome". Each cancellation is stored twice:
 
-A subject has ``kept_until``, and either ``entry`` or the time at which it was ``lifted``, in
-milliseconds. ``entry`` is the JSON with the hash in place of the value, which may name a person.
-The field ``selector`` stays in Redis. Once that is lost or erased, a cancellation is kept under its
-hashed selector, so readers ask for both forms.
+    PREFIX:cancelled           what workers read before a send: a hash from each selector to its
+                               cancellation as JSON
+    PREFIX:cancellation:HASH   the *subject*: a copy that goes through the change log to the SQL
+                               archive, so that it can be restored; HASH is the selector's hash
+
+The subject has the field ``kept_until``, and either ``entry`` or ``lifted``, the time at which the
+cancellation was withdrawn, in milliseconds. A selector's value may name a person, so ``entry`` is
+the JSON with the hash in place of that value, and the subject's field ``selector`` never leaves
+Redis. If that field is lost or erased, the cancellation stays in force under its hashed selector,
+so readers ask for both forms. ``expiring_subjects`` explains how subjects expire.
 """
 
 import json
@@ -28,10 +34,11 @@ def cancelled_key(prefix: str) -> str:
 
 
 def cancellation_subject(selector: str) -> str:
+    """Returns the key of a selector's subject, without the prefix. The selector may be hashed."""
     return CANCELLATIONS + (selector.partition("#")[2] if is_hashed(selector) else _hash(selector))
 
 
-@lru_cache(maxsize=1024)  # Each claim needs those of its application, template and labels.
+@lru_cache(maxsize=1024)  # Workers hash the same few selectors before every send.
 def hashed_selector(selector: str) -> str:
     """Returns a selector's kind and hash, such as "label #9f86…"."""
     return f"{selector.partition(' ')[0]} #{_hash(selector)}"
@@ -42,10 +49,14 @@ def is_hashed(selector: str) -> bool:
 
 
 def script_arguments(selector: str, stored: str) -> tuple[str, str, str, str, str, int]:
-    """The first arguments of the scripts below, for a cancellation's JSON."""
+    """Returns the first arguments of the scripts below. ``stored`` is the cancellation's JSON.
+
+    They are the subject, the selector, the hashed selector, the JSON, the JSON with a hashed value
+    (``entry``), and ``kept_until`` in epoch seconds.
+    """
     values, hashed = json.loads(stored), hashed_selector(selector)
     before = int(datetime.fromisoformat(values["before"]).timestamp())
-    until = int(values.get("kept_until") or before + CANCELLATIONS_KEPT)  # 0.2 had none
+    until = int(values.get("kept_until") or before + CANCELLATIONS_KEPT)  # 0.2 did not store it
     entry = json.dumps(values | {"value": hashed.partition(" ")[2]}, sort_keys=True)
     return cancellation_subject(selector), selector, hashed, stored, entry, until
 
@@ -54,6 +65,8 @@ def _hash(selector: str) -> str:
     return blake2b(selector.encode(errors="replace"), digest_size=16).hexdigest()
 
 
+# Lua functions. ``put_in_force`` writes a cancellation into the hash that workers read.
+# ``apply_cancellation`` makes that hash agree with a restored subject, whose fields are ``fact``.
 CANCELLATION_FUNCTIONS: Final = f"""
 local CANCELLATIONS = '{CANCELLATIONS}'
 local function put_in_force(cancelled, selector, json, kept_until)
@@ -88,7 +101,9 @@ local function apply_cancellation(prefix, hash, fact, former)
 end
 """
 
-# KEYS: the cancellations and the change log. ARGV: ``script_arguments``, and the author
+# The start of the scripts below. Its function ``store`` writes both forms of a cancellation.
+# KEYS: the hash that workers read, and the change log.
+# ARGV: the result of ``script_arguments``, and the change's author.
 PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + EXPIRING_SUBJECT_FUNCTIONS
@@ -108,8 +123,10 @@ end
 """
 )
 
-# Further arguments: the entries that the caller expects under the selector and under its hash. If
-# Redis has others, nothing is stored, and it returns its time in microseconds and those two.
+# Stores a cancellation, unless another process has changed it since the caller read it.
+# Further ARGV: the JSON that the caller expects under the selector, and under the hashed selector.
+# If either differs, it stores nothing, and returns Redis's time in microseconds and the two actual
+# values, so that the caller can try again.
 CANCEL: Final = Script(
     PRELUDE
     + """
@@ -127,7 +144,8 @@ end
 """
 )
 
-# A further argument: 1 if the JSON is a part that stays in force
+# Withdraws a cancellation.
+# Further ARGV: 1 if the given JSON is a part of the cancellation that stays in force.
 LIFT: Final = Script(
     PRELUDE
     + """
@@ -139,8 +157,8 @@ return 1
 """
 )
 
-# Moves a cancellation to its hashed selector, as a restore does. Returns 0 if it has changed since
-# it was read.
+# Removes a selector's value from Redis, for an erasure of personal data. The cancellation moves to
+# its hashed selector, as in a restore. Returns 0 if it has changed since it was read, or else 1.
 CONCEAL: Final = Script(
     PRELUDE
     + """

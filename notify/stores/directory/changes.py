@@ -1,11 +1,14 @@
-"""The change log: how a write to a person, a preference or a suppression reaches the archive.
+"""The change log: a Redis stream of all writes to people, tenants, suppressions and similar data.
 
-The script that writes the hash also appends the change to a stream, so neither happens without the
-other, and neither needs the archive. The stream has no cap. An entry stays until the archiver has
-committed it; ``sync`` has that side.
+The archiver process copies the log to the archive (the SQL database), which keeps the history and
+can restore Redis after a loss. A *subject* is one logged Redis hash, such as one person. The Lua
+script that writes a subject also appends the change to the stream, so neither happens without the
+other, and a write does not depend on the archive. The stream has no length limit: an entry stays
+until the archiver has committed it (see ``stores.losses.sync``).
 
 An entry's fields are ``s`` (subject), ``a`` (action), ``b`` (author), ``m`` (mode), ``v`` (the
-fields written, as JSON) and ``n`` (field names, as JSON). See ``core.directory.changes``.
+fields written, as JSON) and ``n`` (the names of the fields deleted or kept, as JSON).
+``core.directory.changes`` defines the modes.
 """
 
 import json
@@ -20,12 +23,12 @@ _PAGE: Final = 1000
 
 
 def log_key(prefix: str) -> str:
-    """Returns the key of the stream."""
+    """Returns the key of the change log's stream."""
     return f"{prefix}:consent:log"
 
 
 def state_key(prefix: str) -> str:
-    """Returns the key of the hash that ``watch`` describes."""
+    """Returns the key of the hash that tracks losses and restores; see ``loss_watch``."""
     return f"{prefix}:consent"
 
 
@@ -86,11 +89,15 @@ local function forget(log, key, by, set, keep)
   log_change(log, key, 'erased', by, 'forget', set, keep)
 end
 """
-"""Lua functions for every script that writes a subject. ``log`` is the key from ``log_key``."""
+"""Lua functions for every script that writes a subject.
+
+``change``, ``replace`` and ``forget`` each write the hash ``key`` and log that write. ``log`` is
+the key from ``log_key``, ``action`` names the change in the history, and ``by`` is its author.
+"""
 
 
 class ChangeLog:
-    """Reads the changes that wait for the archiver. Thread-safe.
+    """Reads the changes that the archiver has not yet removed from the log. Thread-safe.
 
     Methods raise ``LedgerUnavailable``.
     """
@@ -116,7 +123,7 @@ class ChangeLog:
 
 
 def read_change(entry: str, fields: Mapping[str, str]) -> Change:
-    """Reads an entry of the stream."""
+    """Parses the stream entry that has the id ``entry`` and these fields."""
     mode, names = ChangeMode(fields["m"]), tuple(json.loads(fields["n"]))
     return Change(
         subject=fields["s"],

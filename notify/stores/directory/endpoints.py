@@ -1,7 +1,11 @@
-"""``PREFIX:endpoints:TENANT``: a hash of a tenant's endpoints as JSON, by their ids.
+"""Stores webhook endpoints in Redis: the URLs at which tenants receive an application's events.
 
-It is written through the change log, and deleted with its tenant. An endpoint is disabled while the
-suppression list has its address.
+A tenant is one of the application's customers. ``PREFIX:endpoints:TENANT`` is a hash from each of
+its endpoints' ids to the endpoint as JSON. The hash is written through the change log
+(``changes``), so that it can be restored from SQL, and is deleted with its tenant.
+
+An endpoint is disabled while its address is on the suppression list, the list of recipients that
+must not be sent to.
 """
 
 import json
@@ -21,8 +25,11 @@ from notify.stores.redis.connection import Replication, SharedRedis
 
 _OPTIONAL: Final = ("success_codes", "url_changed_at")
 
-# KEYS: the log, its state, the tenant and its endpoints. ARGV: the author, the id, the stored form
-# that the caller has seen, and the new one; "" is none.
+# Writes or deletes an endpoint, unless it has changed since the caller read it. Returns a result of
+# ``EndpointStore.write``, or "restoring" while Redis waits for lost data to be restored.
+# KEYS: the change log, the restore state, the tenant, and its endpoints.
+# ARGV: the change's author, the endpoint's id, the encrypted credentials that the caller has read
+# ("" for a new endpoint), and the new endpoint as JSON ("" to delete it).
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + f"""
@@ -42,7 +49,9 @@ return 'ok'
 """
 )
 
-# A member's key: the tenant's endpoints. Its argument: the id. Shared: the suppressions' prefix.
+# Reads an endpoint and the reason why its URL is suppressed, for several calls at once. Each call
+# has the tenant's endpoints as its key, and the endpoint's id as its argument. ARGV[1] is the key
+# prefix of webhook suppressions.
 _TARGET: Final = GroupScript("""
 return for_each_member(function(k, id)
   local stored = redis.call('HGET', KEYS[k + 1], id)
@@ -76,7 +85,11 @@ class EndpointStore:
         return command.reply.endpoint if command.reply else None
 
     def target_command(self, tenant: str, id: str) -> Command[EndpointTarget | None]:
-        """Reads what an attempt needs, in the round trip of its claim."""
+        """Returns a command that reads an endpoint, and whether its URL is suppressed.
+
+        A worker adds it to the Redis round trip that it makes before each send. The reply is None
+        if the endpoint does not exist.
+        """
 
         def parse(reply: Sequence[Any]) -> EndpointTarget | None:
             return EndpointTarget(_read(tenant, reply[0]), reply[1]) if reply else None
@@ -97,10 +110,12 @@ class EndpointStore:
         return Command("HVALS", self._key(tenant), parse=parse, read_only=True)
 
     def write(self, seen: StoredEndpoint | None, new: StoredEndpoint | None, *, by: str) -> str:
-        """Creates, replaces or deletes an endpoint, unless it has changed since it was ``seen``.
+        """Creates, replaces or deletes an endpoint, unless the stored one differs from ``seen``.
 
-        Each write must seal its credentials again, by which a change is noticed. Returns "ok",
-        "changed", "full" or "no tenant".
+        ``seen`` is None for a creation, and ``new`` is None for a deletion. A concurrent change is
+        detected by comparing the encrypted credentials, so the caller must encrypt them anew for
+        each write. Returns "ok", "changed", "no tenant", or "full" if the tenant has too many
+        endpoints.
         """
         named = new or seen
         assert named is not None

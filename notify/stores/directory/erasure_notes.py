@@ -1,6 +1,10 @@
-"""What each recent erasure has covered, so that it can be repeated in a restored archive.
+"""Remembers in Redis what each recent erasure of personal data has covered.
 
-``PREFIX:erasure:note:ID`` has one note as JSON. It holds hashes, and expires with the marks.
+If the archive (the SQL database) is restored from a backup that is older than an erasure, the
+erased data is back. ``notify recover`` then reads these notes and repeats the erasures.
+
+``PREFIX:erasure:note:ID`` has one ``ErasureNote`` as JSON. A note names people and addresses only
+by their hashes, and expires after ``KEPT_SECONDS``.
 """
 
 import json
@@ -28,6 +32,7 @@ class ErasureNotes:
         self._start = f"{prefix}:erasure:note:"
 
     def add(self, note: ErasureNote, *, age: timedelta = timedelta(0)) -> None:
+        """Stores a note. ``age`` is how long ago the erasure was, and shortens the note's life."""
         key, text = self._start + secrets.token_hex(8), json.dumps(asdict(note))
         kept = max(1, KEPT_SECONDS - int(age.total_seconds()))
         self._replication.confirm(self._prefix, Command[bool]("SET", key, text, "EX", kept))

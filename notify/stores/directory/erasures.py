@@ -1,9 +1,15 @@
-"""When each address was erased, so that what still waits for it is dropped.
+"""Records when each address was erased at a privacy request, so that nothing older is sent to it.
+
+Messages that are already queued cannot be removed from RabbitMQ. Instead, an erasure leaves a
+*mark* with its time, and a worker drops any older message to that address. HASH below is the hash
+of an address, and PERSON the hash of a person's id.
 
     PREFIX:erased:HASH           the mark: the time of the latest erasure, in microseconds
-    PREFIX:erasure-mark:HASH     the same time in the field ``erased``, as an expiring subject
+    PREFIX:erasure-mark:HASH     a copy of that time in the field ``erased``, from which the SQL
+                                 archive can restore the mark; see ``expiring_subjects``
     PREFIX:erasure:of:PERSON     the hashes of an erased person's addresses
-    PREFIX:erasure:checked       the number of the last dead letter that the archiver has checked
+    PREFIX:erasure:checked       the sequence number of the last dead letter (an archived, unsent
+                                 message) that the archiver has checked against the erasures
 
 A phone number can be worked out from its hash, so the first three expire, also in the archive.
 """
@@ -38,10 +44,16 @@ local function adopt_mark(prefix, hash, known)
 end
 """
 )
-"""Lua functions, which need ``EXPIRING_SUBJECT_FUNCTIONS``. ``prefix`` ends with a colon."""
+"""Lua functions for marks, which need ``EXPIRING_SUBJECT_FUNCTIONS``.
 
-# KEYS: the change log, then a set for each person.
-# ARGV: the prefix, the seconds to keep the marks, then the addresses.
+A ``fact`` is the fields of a mark's copy. ``apply_mark`` writes the mark from its copy, unless the
+mark is newer. ``adopt_mark`` returns new fields for a copy that is older than its mark. ``prefix``
+ends with a colon.
+"""
+
+# Marks addresses as erased now, and adds them to each erased person's set of addresses.
+# KEYS: the change log, then the set of each person.
+# ARGV: the prefix, the seconds to keep the marks, then the hashes of the addresses.
 _MARK: Final = Script(
     CHANGE_FUNCTIONS
     + EXPIRING_SUBJECT_FUNCTIONS
@@ -68,7 +80,7 @@ def mark_key(prefix: str, key: str) -> str:
 
 
 def read_mark(micros: str | None) -> datetime | None:
-    """Reads the value of a mark."""
+    """Parses a mark's value into the time of the erasure. Returns None if there is no mark."""
     return instant(micros) if micros else None
 
 
@@ -93,7 +105,10 @@ class ErasedAddresses:
         self._own = f"{prefix}:erasure:"
 
     def mark(self, keys: Collection[str], *, people: Iterable[str] = ()) -> None:
-        """Records that the addresses are erased now, together with the people of these hashes."""
+        """Records that the addresses with these hashes are erased now.
+
+        ``people`` are the hashes of the people who are erased with them, for ``former``.
+        """
         if not keys:
             return
         sets = [f"{self._own}of:{each}" for each in people]
@@ -113,7 +128,7 @@ class ErasedAddresses:
         return {key: command.reply for key, command in commands.items() if command.reply}
 
     def former(self, person: str) -> dict[str, datetime]:
-        """Returns the ``times`` of the addresses that were erased with this person."""
+        """Returns the erasure time of each address that was erased together with this person."""
         keys: Command[Iterable[str]] = Command(
             "SMEMBERS", f"{self._own}of:{person}", read_only=True
         )
@@ -121,7 +136,7 @@ class ErasedAddresses:
         return self.times(keys.reply)
 
     def checked(self) -> int:
-        """Returns the number that ``mark_checked`` has stored, or 0."""
+        """Returns the number of the last dead letter that was checked against erasures, or 0."""
         self._redis.execute(read := self.checked_command())
         return read.reply
 

@@ -1,15 +1,18 @@
-"""The subjects of the change log that stop a send and later expire.
+"""Shared Lua functions for data that stops sends, expires, and must survive a loss of Redis.
 
-They are cancellations, erasure marks, providers' modes, schedules' stops and plans of sequences.
-The Lua functions call such a subject a ``fact``.
+Such data is cancellations, the times of erasures, operators' settings for providers (modes), stops
+of schedules, and the planned times of sequences.
 
-The keys that workers read cannot enter the change log, because every subject is restored as a hash
-without expiry. So each of them is also a subject of its own, whose field
-``kept_until`` has its expiry in epoch seconds. A restored subject has no expiry until ``sync`` has
-applied it to the key that workers read.
+Notify protects data in Redis with a change log, which the archiver process copies to SQL. Each
+logged item, called a *subject*, is restored as a hash without expiry, so the expiring keys that
+workers read cannot be logged themselves. Instead, each has a companion subject, whose field
+``kept_until`` has its expiry in epoch seconds. The Lua functions call that subject a ``fact``.
+After a restore, the subject has no expiry until ``stores.losses.sync`` has rebuilt the workers' key
+from it.
 
-0.4 and earlier stored only that key. The archiver *adopts* such a mark or mode: it writes the
-subject, which its copier then logs. The package ``upgrade`` logs such a cancellation.
+Release 0.4 and earlier stored only the workers' key. For an erasure or a mode, the archiver
+*adopts* such a key: it writes the missing subject, and then logs it. For a cancellation, the
+package ``upgrade`` does so.
 """
 
 from typing import Final
@@ -17,7 +20,10 @@ from typing import Final
 from notify.core.lifecycle.guard_retention import EXPIRING_SUBJECTS_KEPT
 
 KEPT_SECONDS: Final = EXPIRING_SUBJECTS_KEPT
-"""A backup of up to this age can be reconciled with the other store."""
+"""How long expiring subjects are kept, in seconds.
+
+A backup of Redis or of SQL that is up to this old can be reconciled with the other store.
+"""
 
 EXPIRING_SUBJECT_FUNCTIONS: Final = (
     f"local FACT_KEPT = {KEPT_SECONDS}"
@@ -38,4 +44,8 @@ local function log_fact(log, key, action, by, fields)
 end
 """
 )
-"""Lua functions, which need ``CHANGE_FUNCTIONS``."""
+"""Lua functions, which need ``CHANGE_FUNCTIONS``.
+
+``write_fact`` replaces a subject and sets its expiry, and ``log_fact`` also logs that write.
+``is_unapplied`` says whether a subject was restored, and has no expiry yet.
+"""

@@ -1,29 +1,38 @@
-"""Notices that Redis has lost data, so that notifications wait.
+"""Detects that Redis has lost data, and makes notifications wait until that data is restored.
 
-The archive numbers the changes to the directory. The hash ``PREFIX:consent`` has these fields:
+Without the wait, workers could send to people whose opt-outs Redis has forgotten. The archiver
+process copies each change to people, suppressions and the like (the directory) into the archive, an
+SQL database that numbers the changes. Redis stores the number that it has reached, its *position*.
+The position never falls, so a worker that has seen a higher one knows of a loss. Workers check this
+in each *claim*, the Redis call that reserves a notification before a send. A Redis that has never
+had an archiver gives workers no position to remember, so nothing waits.
+
+The simple wait ends when the directory is restored. A *hold* is a wait that lasts until the results
+of sends and the schedules are restored too. It begins when Redis proves to be an older copy: its
+counter has fallen, or it has the mark that every backup contains. ``notify recover`` ends every
+hold. The archiver also ends one, unless Redis has a backup's mark.
+
+The state is in the hash ``PREFIX:consent``, which has these fields:
 
     position   Redis has every archived change up to this number
     archiver   set once an archiver has run, which could restore a loss
-    lost       when a loss was noticed, in milliseconds; the restore deletes it and the next two
+    lost       when a loss was noticed, in milliseconds; notifications wait while it is set, and
+               the restore deletes it together with ``seen`` and ``ended``
     seen       the position that the worker who noticed the loss had seen
-    ended      who ended the wait before the restore
+    ended      who let notifications go out before the restore
     version    changes with every step of an archiver, see ``stores.losses.sync``
     recopy     set while the archive may lack what Redis has
     records    a checkpoint of the archive's records, see ``stores.archive.records.counter``
     archive    the identity of the archive that the position refers to, see ``archive_identity``
     location   where that archive was last used, see ``stores.losses.archivers``
-    counter    see ``ledger.counters``; ``durable`` is a value that it can no longer fall below
-    snapshot   the mark of a backup, see ``snapshots``; ``noticed`` is its value once it was seen
+    counter    a number that only rises, see ``ledger.counters``
+    durable    a value that ``counter`` cannot fall below, even in a restart or failover
+    snapshot   the mark of a backup, see ``stores.losses.snapshots``
+    noticed    the value of ``snapshot`` for which a hold has already begun
     held       when the hold began, in milliseconds
     restored   set during a hold if this Redis itself has lost data, and not only a shard
-    reported   set once a loss of the ledger's keys was noticed; see ``stores.ledger.health``
+    reported   set once a loss of claims or results was noticed, see ``stores.ledger.health``
     reviewed   the time of the latest such loss that ``notify recover`` has seen, in microseconds
-
-Sending is on hold while ``lost`` is set. With ``held``, that lasts until results and schedules are
-restored too. ``notify recover`` ends every hold, and so does the archiver unless there is a mark.
-
-The position never falls, so a worker that has seen a higher one knows of a loss. A Redis that has
-never had an archiver gives workers no position to remember, so nothing waits for one.
 """
 
 from dataclasses import dataclass
@@ -37,8 +46,10 @@ from notify.stores.directory.changes import state_key
 from notify.stores.redis.connection import Command, Script, SharedRedis
 
 HOLD_REMEDY: Final = "notify recover --yes"
-"""The command that ends every wait."""
+"""The command with which an operator ends any wait or hold."""
 
+# Lua functions, in which ``state`` is the key of the hash above. ``watch_restore`` compares the
+# hash with what the calling process remembers, and begins a wait or a hold if that shows a loss.
 WATCH_FUNCTIONS: Final = """
 local function later_ms(than)
   local time = redis.call('TIME')
@@ -76,6 +87,7 @@ local function watch_restore(state, known)
 end
 """
 
+# Runs ``watch_restore``, and returns its two results and the fields ``durable`` and ``held``.
 _WATCH: Final = Script(
     WATCH_FUNCTIONS
     + """
@@ -86,7 +98,8 @@ return {position, waiting, unpack(redis.call('HMGET', KEYS[1], 'durable', 'held'
 _HOLD: Final = Script(
     WATCH_FUNCTIONS + "if redis.call('HEXISTS', KEYS[1], 'held') == 0 then begin_hold(KEYS[1]) end"
 )
-# ARGV: the time of the hold, and 1 if it may have a mark
+# Ends a hold. Returns 0 instead if another hold has begun, or if a backup's mark forbids it.
+# ARGV: the time at which the hold began, and 1 if the caller knows of a backup's mark.
 _END_HOLD: Final = Script("""
 local held, snapshot, noticed = unpack(redis.call('HMGET', KEYS[1], 'held', 'snapshot', 'noticed'))
 if snapshot and (snapshot ~= noticed or ARGV[2] ~= '1') or held and held ~= ARGV[1] then
@@ -95,6 +108,7 @@ end
 redis.call('HDEL', KEYS[1], 'held', 'restored', 'snapshot', 'noticed')
 return 1
 """)
+# Records who (ARGV[1]) ends the wait early. Returns 0 if there is no wait, or it was ended already.
 _END_WAIT: Final = Script("""
 if redis.call('HEXISTS', KEYS[1], 'lost') == 0 then return 0 end
 return redis.call('HSETNX', KEYS[1], 'ended', ARGV[1])
@@ -115,7 +129,7 @@ class RestoreState:
     is_marked: bool = False
     """Whether Redis is from a backup, and waits for ``notify recover``."""
     is_restored: bool = False
-    """Whether the hold is about the Redis of ``redis.url`` itself."""
+    """Whether the main Redis (``redis.url``) has lost data itself, and not only a shard."""
 
     @property
     def is_held(self) -> bool:
@@ -129,7 +143,11 @@ class RestoreState:
 
 @dataclass(frozen=True, slots=True)
 class LossReport:
-    """Whether a process has ever seen the ledger lose keys, and which losses an operator knows."""
+    """What is known about losses of the ledger, the claims and results of sends in Redis.
+
+    ``is_noticed`` says whether a process has ever seen such a loss. ``reviewed_until`` is the time
+    of the latest loss that an operator has reviewed with ``notify recover``.
+    """
 
     is_noticed: bool = False
     reviewed_until: datetime | None = None
@@ -151,9 +169,10 @@ def _read_state(fields: list[str | None]) -> RestoreState:
 
 
 class RestoreWatch:
-    """One process's view of the hash. Thread-safe. Methods raise ``LedgerUnavailable``.
+    """Remembers the highest position and counter that this process has seen, to detect a loss.
 
-    ``waiting`` is what the latest claim or ``check`` has found.
+    It also begins and ends holds. ``waiting`` says whether notifications had to wait at the latest
+    claim or ``check``. Thread-safe. Methods raise ``LedgerUnavailable`` if Redis fails.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
@@ -167,11 +186,11 @@ class RestoreWatch:
 
     @property
     def known(self) -> str:
-        """The argument of the Lua function ``watch_restore``."""
+        """The highest position and durable counter seen, as the argument of ``watch_restore``."""
         return f"{self.seen}:{self._durable}"
 
     def remember_durable(self, counter: int) -> None:
-        """Remembers the highest durable counter. A lower one in Redis means a restore."""
+        """Remembers the highest durable counter. A lower counter in Redis later shows a loss."""
         self._durable = max(self._durable, counter)
 
     def remember(self, position: int, waiting: int) -> None:
@@ -196,10 +215,10 @@ class RestoreWatch:
         return self.waiting
 
     def holds_back(self, notification: Notification) -> bool:
-        """Whether the notification waits during a restore.
+        """Whether this notification has to wait while lost data is being restored.
 
-        An urgent one does only if it is older than the loss, and so may have been cancelled or
-        erased.
+        All notifications wait except urgent ones. An urgent one waits only if it is older than the
+        loss, because Redis may have forgotten that it was cancelled or erased.
         """
         if notification.priority != "urgent":
             return True
@@ -219,18 +238,21 @@ class RestoreWatch:
         self._redis.run(_HOLD, [self.key], [])
 
     def end_hold(self, began: RestoreState) -> bool:
-        """Ends the hold, once the directory is restored too.
+        """Ends the hold that ``began`` describes. The wait lasts until the directory is restored.
 
-        Returns False if another hold has begun since.
+        Returns False, and changes nothing, if another hold has begun since.
         """
         return bool(self._redis.run(_END_HOLD, [self.key], [began.hold, int(began.is_marked)]))
 
     def report_loss(self) -> None:
-        """Makes the doctor and the alert report the ledger's latest loss, until it is reviewed."""
+        """Makes ``notify doctor`` and the alert report the latest loss of claims or results.
+
+        They report it until ``review_losses`` is called.
+        """
         self._redis.execute(Command("HSET", self.key, "reported", 1))
 
     def review_losses(self, until: datetime) -> None:
-        """Ends the report of the losses up to this time."""
+        """Marks the losses up to this time as reviewed, which ends their report."""
         self._redis.execute(Command("HSET", self.key, "reviewed", micros(until)))
 
     def loss_report(self) -> LossReport:

@@ -1,6 +1,11 @@
-"""Stored people. Each is one Redis hash under the hash of the id, read with one command.
+"""Reads and writes stored people: their addresses, push devices, properties and preferences.
 
-``person_scripts`` describes the hash, and has the Lua that makes each change atomic.
+An application stores a person so that it can later send to the person's id instead of an address.
+Each person is one Redis hash, which a single command reads. A ``key`` in this module is the digest
+of a person's id (``person_key``), also called the person's hash, and names that Redis hash.
+
+``person_scripts`` describes the stored fields, and has the Lua scripts that make each change
+atomic.
 """
 
 import json
@@ -41,19 +46,20 @@ Choices = Mapping[str, Mapping[str, bool | None]]
 """Preferences by category and channel. None removes one, so that the default applies again."""
 
 
-# An import pickles these, which is several times slower with slots.
+# No slots: a bulk import pickles these objects, which is several times slower with slots.
 @dataclass(frozen=True, kw_only=True)
 class PersonUpdate:
-    """One atomic change to a person, which the caller has checked.
+    """One atomic change to a person. The caller has already validated it.
 
-    ``fields`` are ``name`` and those in ``PERSON_FIELDS``. None removes one, or one of the
-    ``properties``; with ``replace_properties``, all others are removed too. ``choices`` are for one
-    ``tenant``, if that is set. ``register`` and ``unregister`` are addresses of devices.
-    ``known_devices`` and ``known_preferences`` come from an export: they keep their times, and
-    never replace something newer. ``action`` names the change in the history.
+    ``fields`` may have ``name`` and the names in ``PERSON_FIELDS``. In ``fields`` and
+    ``properties``, the value None removes an entry. With ``replace_properties``, all properties
+    that are not given are removed. ``choices`` are preferences, which apply only to the messages of
+    ``tenant`` if that is set. ``register`` and ``unregister`` are addresses of push devices.
+    ``known_devices`` and ``known_preferences`` come from an export: they keep their original times,
+    and never replace something newer. ``action`` names the change in the history.
 
-    Another number for ``sms`` removes a ``whatsapp`` that was the same number, unless ``fields``
-    has that too.
+    If a person has the same number for ``sms`` and ``whatsapp``, a new number for ``sms`` removes
+    the one for ``whatsapp``, unless ``fields`` sets that too.
     """
 
     key: str
@@ -71,8 +77,12 @@ class PersonUpdate:
 
 
 class Imported(NamedTuple):
-    """How many changes have ``changed`` something, and how many were ``contradicting``: they asked
-    to end an opt-out that the recipient had made. ``whatsapp_removed`` counts as in ``Person``."""
+    """The counts from a bulk update of people.
+
+    ``changed`` counts the updates that changed something, ``contradicting`` those that asked to end
+    a stored opt-out, and ``whatsapp_removed`` those whose new SMS number removed the person's
+    WhatsApp number.
+    """
 
     changed: int = 0
     contradicting: int = 0
@@ -100,7 +110,8 @@ class PersonStore:
         self._clock = clock
         self.index = AddressIndex(redis, prefix=prefix)
 
-    # Reading. Devices that were not renewed in time are left out; suppressed ones are not.
+    # Reading. Expired devices, which were not registered again in time, are left out. Devices on
+    # the suppression list (addresses that must not be sent to) are included.
 
     def get(self, id: str) -> Person:
         """Returns the stored person, or an empty person with this id if nothing is stored."""
@@ -136,7 +147,10 @@ class PersonStore:
         return command.reply
 
     def having(self, channel: str, key: str) -> Iterator[Person]:
-        """Yields the people who have the address or device with this hash, as ``get_whole``."""
+        """Yields the people who have an address or device, each as ``get_whole`` returns them.
+
+        Here ``key`` is the hash of that address or device.
+        """
         for page in filter(None, self.index.candidates(channel, key)):
             commands = [self._get_command(each, None, whole=True) for each in page]
             self._redis.execute(*commands)
@@ -145,8 +159,11 @@ class PersonStore:
                     yield person
 
     def scan(self, *, whole: bool = False) -> Iterator[Person]:
-        """Yields everybody who has a hash, in no order. While keys are being deleted from Redis, a
-        person may come twice, but none who stays is missed. For ``whole``, see ``get_whole``."""
+        """Yields every person about whom anything is stored, in no order.
+
+        While keys are being deleted from Redis, a person may be yielded twice, but nobody who stays
+        stored is missed. With ``whole``, expired devices are included.
+        """
         start = hash_key(self._prefix, "")
         with translated(self._redis.client):
             names = self._redis.client.scan_iter(start + "?" * 32, count=10 * _PAGE, _type="hash")
@@ -171,8 +188,11 @@ class PersonStore:
     def update_many(
         self, updates: Iterable[PersonUpdate], *, by: str, override_opt_outs: bool = False
     ) -> Imported:
-        """Makes the changes, hundreds in each round trip. A stored opt-out
-        stays, unless it is overridden; the rest of that change is made."""
+        """Applies the updates, hundreds in each round trip, and returns their counts.
+
+        A stored opt-out is kept unless ``override_opt_outs`` is set. The rest of an update that
+        contradicts an opt-out is still applied.
+        """
         return self._update_many(updates, by, "" if override_opt_outs else "keep")
 
     def preview_many(self, updates: Iterable[PersonUpdate], *, by: str) -> Imported:
@@ -196,16 +216,21 @@ class PersonStore:
         id: str | None = None,
         tenant: str | None = None,
     ) -> Person:
-        """Stores preferences, also for a person who is not stored. A choice that is stored already
-        keeps its time and author, unless the recipient confirms somebody else's opt-out, or ends
-        a channel's opt-in by switching off its category again."""
+        """Stores preferences, even for a person who is not stored otherwise. Returns the person.
+
+        Repeating a stored choice keeps its original time and author, with two exceptions: the
+        recipient confirms an opt-out that somebody else made, or switches a category off again and
+        so ends an opt-in for one of its channels.
+        """
         return self.update(
             PersonUpdate(key=key, id=id, action="preference", choices=choices, tenant=tenant), by=by
         )
 
     def mark_erased(self, key: str, *, by: str) -> Person:
-        """Records the time of an erasure, so that workers drop everything older. Returns the
-        person, whose addresses are still stored."""
+        """Begins an erasure by recording its time, so that workers drop all older notifications.
+
+        Returns the person, whose addresses stay stored until ``erase``.
+        """
         after = self._get_command(key, None, whole=True)
         self._replication.confirm(self._prefix, self._command(scripts.MARK_ERASED, key, by), after)
         return after.reply
@@ -216,8 +241,10 @@ class PersonStore:
         self._replication.confirm(self._prefix, erased)
 
     def erase_former_devices(self, key: str, history: Iterable[Change], *, by: str) -> None:
-        """Deletes the history of the devices that the person no longer has, which names them as
-        an owner. ``history`` is the person's own."""
+        """Erases the history of the person's former devices, because it names the person as owner.
+
+        ``history`` is the person's logged changes, in which those devices are found.
+        """
         names = {name for each in history for name in each.set if name.startswith("d:")}
         if hashes := sorted(name.removeprefix("d:") for name in names):
             erased = self._command(scripts.ERASE_FORMER_DEVICES, key, by, *hashes)
@@ -304,7 +331,7 @@ def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str
 
 
 def _encode(update: PersonUpdate, opt_outs: str) -> str:
-    """The argument of the script ``UPDATE``."""
+    """Encodes an update as the JSON argument of the Lua script ``UPDATE``."""
     fields = {
         name: value if isinstance(value, str) else _QUIET_SEPARATOR.join(value or ())
         for name, value in update.fields.items()
@@ -348,7 +375,10 @@ def _encode(update: PersonUpdate, opt_outs: str) -> str:
 
 
 def _with_replaced(channels: Mapping[str, bool | None]) -> Mapping[str, bool | None]:
-    """A choice for a whole category removes the earlier choices for its channels."""
+    """Adds a removal (None) for each channel if the choices include one for all channels.
+
+    A choice for a whole category thereby replaces the earlier choices for its single channels.
+    """
     replaced = PREFERENCE_CHANNELS if ALL_CHANNELS in channels else ()
     return {**dict.fromkeys(replaced), **channels}
 

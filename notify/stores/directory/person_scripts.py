@@ -1,22 +1,25 @@
-"""The Lua scripts that change a stored person.
+"""The Lua scripts with which ``people.PersonStore`` changes a stored person atomically.
 
-Times are epoch microseconds. The hash ``PREFIX:person:HASH`` has these fields:
+A person is a recipient whose addresses, push devices and preferences Notify stores. Each is the
+Redis hash ``PREFIX:person:HASH``, where HASH is a digest of the person's id. Times are epoch
+microseconds. The fields are:
 
-    id, name, language, zone                   text
-    x:NAME                                     a property, as JSON
-    CHANNEL                                    the address on that channel
-    former_sms                                 a removed ``sms`` that is still the WhatsApp number
-    quiet                                      spans, joined by ";"
-    erased                                     the time of the latest erasure
-    p:CATEGORY:CHANNEL                         a preference: "1" or "0", its time and its author
-    t:TENANT:CATEGORY:CHANNEL                  the same for one tenant
-    d:HASH                                     a device: when it was renewed, and its address
+    id, name, language, zone       text
+    x:NAME                         a custom property, as JSON
+    CHANNEL                        the address on that channel, such as email or sms
+    former_sms                     a removed ``sms`` number that is still the WhatsApp number
+    quiet                          the quiet hours, as time spans joined by ";"
+    erased                         the time of the latest erasure of the person's data
+    p:CATEGORY:CHANNEL             a preference: "1" (on) or "0" (off), its time and its author
+    t:TENANT:CATEGORY:CHANNEL      a preference for the messages of one tenant
+    d:HASH                         a push device: when it was last registered, and its address
 
-The hash ``PREFIX:device:HASH`` has the hash of the device's ``owner``. Both are written through
-the change log, so the archive can restore them.
+Each device also has the Redis hash ``PREFIX:device:HASH``, whose field ``owner`` is its person's
+HASH. Both kinds of key are written through the change log (``changes``), so that they can be
+restored from SQL.
 
-KEYS are the person's hash and the log. ARGV begins with the time (empty for the server's clock),
-the prefix, the person's hash and the author.
+In every script, KEYS are the person's key and the change log. ARGV begins with the time (empty for
+the server's clock), the prefix, the person's HASH and the change's author.
 """
 
 from typing import Final
@@ -46,7 +49,8 @@ local function owner_of(name) return redis.call('HGET', device_hash(name), 'owne
 """
 )
 
-# Makes the person's active schedules with the zone "person" due, so that the beat plans them again.
+# A Lua function for when the person's time zone has changed. It makes the active schedules that
+# follow that zone due now, so that the scheduler (the beat) computes their next times again.
 # ``schedules.storage.entry_store`` describes the keys.
 _REPLAN_SCHEDULES: Final = """
 local function replan_schedules()
@@ -63,7 +67,9 @@ local function replan_schedules()
 end
 """
 
-# ``core.directory.one_phone`` has the same rule, and ``number_forms`` the same forms.
+# A Lua function that says whether an SMS number is also the person's WhatsApp number. Numbers in
+# Mexico, Argentina and Brazil have two forms, which count as equal. ``core.directory.one_phone``
+# has the same rule in Python, and ``number_forms`` the same forms.
 _IS_WHATSAPP: Final = """
 local function short_form(number)
   local digits = string.rep('%d', 7) .. ')$'
@@ -77,11 +83,13 @@ local function is_whatsapp(sms)
 end
 """
 
-# Further arguments: the action for the log, a device's lifetime, the most devices that a person
-# may have, and the change as JSON. Returns three flags: whether the person has changed, whether
-# the change asks to end a stored opt-out, and whether a new number for SMS removes that for
-# WhatsApp. Its ``opt_outs`` is "keep" to leave those opt-outs, and "count" to write nothing at all.
-# The reply is empty if there would be too many properties.
+# Applies one ``PersonUpdate``: its fields, properties, preferences and devices, in that order.
+# Further ARGV: the action's name for the log, a device's lifetime, the most devices that a person
+# may have, and the update as JSON. In that JSON, ``opt_outs`` is "keep" to leave stored opt-outs in
+# place, or "count" to write nothing at all.
+# Returns three flags: whether the person has changed, whether the update asks to end a stored
+# opt-out, and whether a new SMS number removes the WhatsApp number. The reply is empty if the
+# person would have too many properties.
 UPDATE: Final = Script(
     _PRELUDE
     + _REPLAN_SCHEDULES
@@ -234,6 +242,7 @@ return {changed and 1 or 0, contradicts and 1 or 0, whatsapp_removed}
 """
 )
 
+# The first step of an erasure: records its time, and deletes nothing.
 MARK_ERASED: Final = Script(
     _PRELUDE
     + """
@@ -241,7 +250,9 @@ change(log, hash, 'erasing', by, {erased = exact(math.max(now, tonumber(stored.e
 """
 )
 
-# Further arguments: the hashes of the devices that the person has ever had. Another owner stays.
+# Erases the history of the devices that the person no longer owns. A device that now has another
+# owner keeps that owner.
+# Further ARGV: the hashes of all devices that the person has ever had.
 ERASE_FORMER_DEVICES: Final = Script(
     _PRELUDE
     + """
@@ -253,7 +264,9 @@ end
 """
 )
 
-# Further arguments: the channels of addresses. An opt-out loses its author, who may be the person.
+# Deletes the person's data, devices and index entries. Only the time of the erasure and the
+# opt-outs stay. An opt-out loses its author, because that may identify the person.
+# Further ARGV: the channels on which a person can have an address.
 ERASE: Final = Script(
     _PRELUDE
     + """

@@ -1,7 +1,14 @@
-"""The operator's choice for a provider, such as "disabled", as one of the ``expiring_subjects``.
+"""Lua functions that let a provider's mode be restored after Redis has lost data.
 
-a:CHANNEL:PROVIDER:mode         what ``limits`` reads: mode, by, and perhaps until
-provider-mode:CHANNEL:PROVIDER  the subject, which also exists for one that was enabled again
+A *mode* is an operator's setting for a provider (a sending service), such as "disabled". It may end
+at a set time. Each mode is stored twice:
+
+    PREFIX:a:CHANNEL:PROVIDER:mode          what workers read through ``stores.limits``: a hash
+                                            with ``mode``, ``by`` (who set it) and perhaps ``until``
+    PREFIX:provider-mode:CHANNEL:PROVIDER   a copy that goes through the change log to SQL; it also
+                                            exists for a provider that was enabled again
+
+``expiring_subjects`` explains why the copy is needed.
 """
 
 from typing import Final
@@ -34,4 +41,9 @@ local function adopt_mode(prefix, account, known)
 end
 """
 )
-"""Lua functions, which need ``EXPIRING_SUBJECT_FUNCTIONS``. ``prefix`` ends with a colon."""
+"""Lua functions, which need ``EXPIRING_SUBJECT_FUNCTIONS``.
+
+``mode_fact`` builds the copy's fields (a ``fact``) from the key that workers read, and
+``apply_mode`` writes that key from a restored copy. ``adopt_mode`` returns new fields for a copy
+that differs from the key. ``prefix`` ends with a colon, and ``account`` is "CHANNEL:PROVIDER".
+"""

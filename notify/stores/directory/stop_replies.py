@@ -1,6 +1,15 @@
-"""STOP and START by the purpose and tenant that got them, and opt-outs of marketing. No I/O.
+"""Decides what a recipient's STOP or START reply does to the suppression of their number. No I/O.
 
-``providers`` are those of the channel on which the reply came.
+A suppression blocks sends to a number, and has one or more *causes*. A STOP adds a cause, and a
+later START lifts it. WhatsApp's opt-out of marketing and its opposite, a *resume*, work alike. A
+START lifts only the STOPs that were sent to the same tenant (a customer with its own provider
+account) and the same *purpose*, which is the categories and applications that a provider serves.
+
+Replies may arrive twice or out of order. So expiring Redis keys, called *marks*, remember each
+handled reply and the time of the latest START or resume.
+
+In all functions, ``key`` is the hash of the recipient's number, and ``providers`` are the settings
+of the providers of the channel on which the reply came.
 """
 
 from collections.abc import Sequence
@@ -23,25 +32,32 @@ from notify.core.time.times import micros
 from notify.stores.directory.suppression_edits import SuppressionEdit
 
 EARLIER_STOPS_OF: Final = {"whatsapp": "sms"}
-"""The channels that obey the STOPs which 0.7 or earlier has stored for another channel.
+"""For a channel, the other channel whose STOPs it obeys if release 0.7 or earlier stored them.
 
 Those releases sent WhatsApp through the channel sms, and did not store where a STOP arrived.
 """
 
 
 class Receiver(NamedTuple):
-    """Who has got a reply. ``tenant`` is as in ``Reply``."""
+    """The provider, and the tenant if any, to which a recipient has sent a reply.
+
+    ``tenant`` is None at a provider that all tenants share. It is "" at a provider with tenants'
+    accounts if no tenant is known to have the number that was replied to.
+    """
 
     provider: str
     tenant: str | None
 
     def marks(self, prefix: str, key: str) -> str:
-        """The beginning of the keys with its latest START and resume from a number."""
+        """Returns the common prefix of the marks of a number's latest START and resume."""
         return f"{prefix}:reply:{key}" + ("" if self.tenant is None else f":@{self.tenant}")
 
 
 def as_received(cause: SuppressionCause, providers: Sequence[AnyProvider]) -> SuppressionCause:
-    """Gives a STOP the purpose and the scope of the provider that is its source."""
+    """Returns a STOP cause with the purpose and the scope of the provider that received it.
+
+    Any other cause, or one from an unknown provider, is returned unchanged.
+    """
     provider = _named(cause.source, providers) if cause.kind is CauseKind.STOP else None
     if provider is None:
         return cause
@@ -51,8 +67,11 @@ def as_received(cause: SuppressionCause, providers: Sequence[AnyProvider]) -> Su
 def start_marks(
     prefix: str, key: str, receiver: Receiver, providers: Sequence[AnyProvider]
 ) -> list[str]:
-    """Returns the keys with the time of the latest START: of any, and then for this provider's
-    purpose, if that is known. The last key decides whether a STOP to the provider is outdated."""
+    """Returns the keys of the marks that have the time of a number's latest START.
+
+    The first is for a START to any provider. If the receiving provider is known, a second is for
+    its purpose. The last key in the list decides whether a STOP to that provider is outdated.
+    """
     latest, found = f"{receiver.marks(prefix, key)}:start", _named(receiver.provider, providers)
     return [latest, f"{latest}:{purpose_name(found)}"] if found else [latest]
 
@@ -63,7 +82,11 @@ def resume_mark(prefix: str, key: str, receiver: Receiver, providers: Sequence[A
 
 
 def reply_marks(prefix: str, key: str, reply: Reply, providers: Sequence[AnyProvider]) -> list[str]:
-    """Returns the marks for ``carry_out``: that of the reply, and then those of its opposite."""
+    """Returns the keys of the marks that ``carry_out`` needs for a reply.
+
+    The first says whether this reply was handled already. The others have the time of the latest
+    START, or of the latest resume if the reply is about marketing.
+    """
     done = f"{prefix}:reply:{key}:{reply.identity}"
     receiver = Receiver(reply.provider, reply.tenant)
     if reply.marketing:
@@ -72,13 +95,19 @@ def reply_marks(prefix: str, key: str, reply: Reply, providers: Sequence[AnyProv
 
 
 def is_outdated(cause: SuppressionCause, started: str | None) -> bool:
-    """Whether a cause is an opt-out that was sent before the START or resume with this mark."""
+    """Whether a cause is an opt-out that the recipient has undone by a later START or resume.
+
+    ``started`` is the value of the mark of that START or resume: its time in microseconds.
+    """
     is_reply = cause.kind in (CauseKind.STOP, CauseKind.MARKETING)
     return is_reply and int(started or 0) > (micros(cause.opted_out_at) or 0)
 
 
 def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionEdit) -> bool:
-    """Applies a reply to an edit with its ``reply_marks``; returns whether anything changes."""
+    """Applies a reply to the edit of a suppression, and returns whether the suppression changes.
+
+    The edit must have been read with the reply's ``reply_marks``. A repeated reply does nothing.
+    """
     done, *starts = edit.marks
     if edit.marks[done]:
         return False
@@ -105,9 +134,10 @@ def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionE
 
 
 def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | None) -> bool:
-    """Confines the STOPs of 0.7 and earlier to their own channel; returns whether there were any.
+    """Makes the STOPs that release 0.7 or earlier stored apply only to their own channel.
 
-    A STOP that was not sent ``before`` that time stays as it is.
+    See ``EARLIER_STOPS_OF``. If ``before`` is given, only STOPs sent before that time are changed.
+    Returns whether there were any.
     """
     earlier = [
         each
@@ -120,7 +150,11 @@ def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | Non
 
 
 def covers_own_message(stops: Sequence[SuppressionCause], senders: Sequence[AnyProvider]) -> bool:
-    """Whether a STOP was sent to a provider that may send a notification, or to its like."""
+    """Whether one of the STOPs was sent to one of ``senders``, or to a provider of equal purpose.
+
+    ``senders`` are the providers that may send a notification. A STOP to a tenant counts only for
+    providers at which tenants have accounts.
+    """
     return any(
         provider.name == stop.source or purpose_name(provider) == stop.purpose
         for provider in senders
@@ -130,12 +164,13 @@ def covers_own_message(stops: Sequence[SuppressionCause], senders: Sequence[AnyP
 
 
 def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[AnyProvider]) -> bool:
+    """Whether a START or resume lifts this cause."""
     kind = CauseKind.MARKETING if start.marketing else CauseKind.STOP
     if cause.kind is not kind or not cause.opted_out_at or cause.opted_out_at >= start.at:
         return False
     if cause.tenant != (start.tenant or ""):
         return False
-    if start.tenant == "":  # A number that no tenant has is not a shared one.
+    if start.tenant == "":  # No tenant has the number, so only the same provider's STOP counts.
         return cause.source == start.provider
     if start.marketing:  # The person may have resumed only the messages of another business.
         is_same = _vendor_account(cause.source, providers) == _vendor_account(
@@ -145,9 +180,10 @@ def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[Any
     if not cause.purpose or cause.source == start.provider:
         return True
     purpose, purposes = cause.purpose, {each.name: purpose_name(each) for each in providers}
-    if purpose not in purposes.values():  # Its provider's lists may have been edited.
+    if purpose not in purposes.values():  # Its provider's purpose may have been changed.
         purpose = purposes.get(cause.source, "")
-    # Without any provider, the channel's file is invalid, which says nothing about its purposes.
+    # A STOP whose purpose no longer exists is lifted by any START. But if there are no providers at
+    # all, the channel's configuration is invalid, and nothing is known about its purposes.
     return purposes.get(start.provider) == purpose if purpose else bool(providers)
 
 

@@ -1,7 +1,13 @@
-"""Changes the causes of suppressions: reads a hash, decides, and writes unless it has changed.
+"""Adds and lifts the causes of suppressions, with optimistic locking.
 
-An edit is a list of changes for the log. The new hash is what they add up to, by the same function
-that restores it from the archive.
+A suppression is a Redis hash that blocks sends to one recipient. It has one or more *causes*, such
+as a bounce or a STOP reply. ``SuppressionEditor`` reads the hash, lets the caller's function decide
+in Python what to change, and writes the result only if the hash is still the same. Otherwise it
+starts over.
+
+An edit is a list of entries for the change log, the history that is copied to the SQL archive. The
+new hash is computed from those entries by the same function that restores it from the archive, so
+the two agree.
 """
 
 import json
@@ -34,10 +40,10 @@ _KEPT_IN_ERASURE: Final = ("reason", "source", "since", "scope", "locked")
 
 
 class SuppressionEdit:
-    """One recipient's hash as it was read, and the changes that are to be written. No I/O.
+    """One recipient's suppression, and the changes that are to be written to it. No I/O.
 
-    ``marks`` are the values of the expiring keys that were read with it, or None. Assigning to one
-    writes it with the changes.
+    ``fields`` is the hash with the changes so far. ``marks`` has the values of the request's marks,
+    or None for a missing one. A value that is assigned to a mark is written with the changes.
     """
 
     def __init__(self, request: "EditRequest[Any]", reply: Sequence[Any]) -> None:
@@ -48,7 +54,10 @@ class SuppressionEdit:
         self.marks: dict[str, str | None] = dict(zip(request.marks, marks, strict=True))
         self.unreported = self.fields.pop("unreported", None) is not None
         self.unless_renewed_after: int | None = None
-        """Epoch microseconds. Nothing is written for a device that was registered later."""
+        """If set, nothing is written if the recipient is a push device that was registered again.
+
+        The value is a time in epoch microseconds, and only a later registration counts.
+        """
         self.changes: list[Change] = []
         self._is_restoring = bool(restoring)
         self._marks_read = dict(self.marks)
@@ -72,7 +81,8 @@ class SuppressionEdit:
         self._require_restored()
         if not (names := [each.name for each in causes]):
             return False
-        # The change also has the new description, because the former would count as a cause.
+        # The summary fields (reason, source and so on) must change too. Left as they were, they
+        # would be read as a cause of their own.
         rest = without_causes(self.channel, self.fields, names)
         changed = {name: v for name, v in rest.items() if self.fields.get(name) != v}
         unset = tuple(dict.fromkeys((*names, *(each for each in self.fields if each not in rest))))
@@ -88,9 +98,10 @@ class SuppressionEdit:
         return True
 
     def erase(self, by: str) -> bool:
-        """Forgets the recipient and the comment, and returns whether there is a suppression.
+        """Removes the personal data, which is the address and the comment, and keeps the causes.
 
-        The change is logged even without one, because the archive may have a history.
+        Returns whether there is a suppression. The change is logged even if there is none, because
+        the archive may have a history to erase.
         """
         erased = {"recipient": ERASED, "by": ""}
         if any(each.protected and each.origin for each in self.causes):
@@ -101,7 +112,7 @@ class SuppressionEdit:
         return bool(self.fields)
 
     def encode(self) -> str:
-        """Returns the argument of the script ``WRITE``."""
+        """Encodes the changes, the new hash and the changed marks for the Lua script ``WRITE``."""
         changes = [(e.action, e.by, e.mode, e.set, e.unset or e.keep) for e in self.changes]
         marks = [v if v != self._marks_read[name] else "" for name, v in self.marks.items()]
         fields = self.fields | ({"unreported": "1"} if self.unreported and self.fields else {})
@@ -119,9 +130,11 @@ class SuppressionEdit:
 
 
 class EditRequest(NamedTuple, Generic[_T]):
-    """What to do with the suppression of the recipient whose hash is ``key``.
+    """A request to edit the suppression of the recipient whose address has the hash ``key``.
 
-    ``decide`` is called again if the suppression or one of the ``marks`` changes meanwhile.
+    ``decide`` gets the ``SuppressionEdit``, and makes the changes on it. ``marks`` are the keys of
+    expiring values to read with the suppression, such as "this reply was handled". ``decide`` is
+    called again if the suppression or one of the marks changes before the write.
     """
 
     channel: str
@@ -131,7 +144,10 @@ class EditRequest(NamedTuple, Generic[_T]):
 
 
 class SuppressionEditor:
-    """Carries out edits. Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Runs each ``EditRequest`` against Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable`` if Redis fails.
+    """
 
     def __init__(
         self,
@@ -147,23 +163,26 @@ class SuppressionEditor:
         self._clock = clock
 
     def keys(self, channel: str, key: str) -> tuple[str, ...]:
-        """Returns the keys with which those of every script begin."""
+        """Returns the six keys that the scripts in ``suppression_scripts`` expect first."""
         entries, streaks = f"{self._prefix}:b:{channel}", f"{self._prefix}:f:{channel}"
         changes = log_key(self._prefix), state_key(self._prefix)
         return f"{entries}:{key}", entries, f"{streaks}:{key}", streaks, *changes
 
     def now(self) -> int | str:
-        """Returns the first argument of every script."""
+        """Returns the scripts' time argument: epoch microseconds, or "" to use Redis's clock."""
         return "" if self._clock is None else int(self._clock() * 1e6)
 
     def run(self, request: EditRequest[_T]) -> _T | None:
-        """Returns what ``decide`` has returned, or None if the device was registered again."""
+        """Carries out one edit, and returns the result of its ``decide``.
+
+        Returns None if the edit's ``unless_renewed_after`` has prevented the write.
+        """
         return self.run_many([request])[0]
 
     def run_many(
         self, requests: Sequence[EditRequest[_T]], *, dry_run: bool = False
     ) -> list[_T | None]:
-        """Like ``run``, in two round trips. A dry run writes nothing."""
+        """Like ``run`` for several requests, which share round trips. A dry run writes nothing."""
         results: list[_T | None] = [None] * len(requests)
         pending = dict(enumerate(requests))
         while pending:

@@ -1,16 +1,21 @@
-"""The Lua scripts that change the suppression list.
+"""The Lua scripts that read and change the suppression list: the recipients not to send to.
 
-Times are microseconds. ARGV begins with the time (empty for the server's clock) and the recipient's
-hash. KEYS begin with:
+A suppression has one or more causes, such as a bounce or a STOP reply. ``suppression_edits``
+changes them with ``READ`` and ``WRITE``. A *streak* counts a recipient's failures since its last
+success, so that a webhook URL that keeps failing can be suppressed.
 
-    entry    the suppression, a hash of its ``suppression_causes``; perhaps also unreported
-    entries  the recipient keys of all suppressions of the channel, by their ``since``
-    streak   the failures since the last success, a hash: recipient, first, last, failures
-    streaks  the recipient keys of all streaks of the channel, by the time of their last failure
-    log      the change log
+Times are microseconds. Unless a script's comment says otherwise, ARGV begins with the time (empty
+for the server's clock) and the hash of the recipient's address, and KEYS begin with:
+
+    entry    the suppression, a hash that ``core.directory.suppression_causes`` describes; its
+             field ``unreported`` is set while the new suppression has yet to be reported
+    entries  a sorted set of the channel's suppressed recipients, by the time of suppression
+    streak   the recipient's streak, a hash with recipient, first, last and failures
+    streaks  a sorted set of the channel's recipients with streaks, by their last failure's time
+    log      the change log, which is copied to SQL so that the list can be restored
     state    the hash that says whether Redis is being restored
 
-Any further keys are *marks*, which remember an event for a week.
+Any further keys are *marks*, which remember for a week that an event, such as a reply, was handled.
 """
 
 from typing import Final
@@ -21,7 +26,7 @@ from notify.stores.redis.commands import GroupScript, Script
 # Replies of ``WRITE`` if it has written nothing.
 RENEWED: Final = -1
 CHANGED_MEANWHILE: Final = -2
-# Longer than providers repeat their receipts.
+# How long a mark is kept. This is longer than providers go on repeating a delivery receipt.
 _MARK_SECONDS: Final = 7 * 86400
 
 _PRELUDE: Final = """
@@ -52,8 +57,9 @@ local function see()
 end
 """
 
-# Unlike the others: a member's keys are the entry and the mark of an erasure. Its reply is empty if
-# neither exists, and otherwise has the time of the erasure, or "", and the entry's fields.
+# Reads whether recipients are suppressed or erased, for several calls at once. Each call has only
+# two keys: the entry, and the key with the time at which the address was erased. Its reply is empty
+# if neither exists. Otherwise it has the time of the erasure, or "", and the entry's fields.
 STANDING: Final = GroupScript("""
 local unhindered = none_exists(1, 2)
 return for_each_member(function(k)
@@ -63,13 +69,15 @@ return for_each_member(function(k)
 end)
 """)
 
-# The same for one recipient, with a third key: an entry on another channel. Returns the time of the
-# erasure, or "", and the fields of each entry.
+# Like ``STANDING`` for one recipient, with a third key: the recipient's entry on another channel.
+# Returns the time of the erasure, or "", and the fields of each entry.
 STANDING_ON_TWO: Final = Script("""
 local function fields(key) return redis.call('HGETALL', key) end
 return {redis.call('GET', KEYS[2]) or '', fields(KEYS[1]), fields(KEYS[3])}
 """)
 
+# Begins an edit. Returns a fingerprint of what it has read, the time, 1 during a restore or else 0,
+# the entry's fields, and the values of the marks.
 READ: Final = Script(
     _PRELUDE
     + _SEE
@@ -79,8 +87,12 @@ return {fingerprint, exact(clock()), restoring, flat, marks}
 """
 )
 
-# ARGV[3] is the fingerprint from ``READ``, and ARGV[4] the edit. It writes nothing if the device
-# was registered after the time ARGV[5]; ``person_scripts`` describes those two hashes.
+# Writes and logs an edit, and ends the recipient's streak. Returns 1 if the entry has changed, or
+# 0.
+# ARGV[3] is the fingerprint from ``READ``. If the data has changed since, the reply is
+# ``CHANGED_MEANWHILE``. ARGV[4] is the edit as JSON. ARGV[5] is a time or "". If the recipient is a
+# push device that was registered after that time, the reply is ``RENEWED``. ``person_scripts``
+# describes the keys of devices and people.
 WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + _PRELUDE
@@ -111,7 +123,9 @@ return 1
 
 END_STREAK: Final = Script(_PRELUDE + "end_streak()")
 
-# Returns 1 if the recipient has failed for long enough to be suppressed.
+# Adds a failure to the recipient's streak. Returns 1 if the recipient is to be suppressed, or else
+# 0.
+# Further ARGV: the recipient, and the duration and the number of failures that a streak must reach.
 COUNT_FAILURE: Final = Script(
     _PRELUDE
     + """
@@ -136,4 +150,5 @@ return 0
 """
 )
 
+# Clears ``unreported`` in the entry KEYS[1]. Returns 1 if that field was set.
 MARK_REPORTED: Final = Script("return redis.call('HDEL', KEYS[1], 'unreported')")

@@ -1,11 +1,16 @@
-"""The index that finds a tenant by the start of its name, or by the URL of an endpoint.
+"""An index in Redis that finds a tenant by the start of its name, or by a webhook endpoint's URL.
 
-    PREFIX:tenant-search            a sorted set of "TERM<tab>ID", read by prefix; the member
-                                    "filled" says that a sweep has reached its end
-    PREFIX:tenant-search:current    a hash from a tenant's id to its members, as JSON
+A tenant is a customer on whose behalf an application sends. The index lets an operator search for
+one without reading all of them. A TERM is "name " and the normalized name, or "url " and the first
+digits of a URL's hash. The index never has the URL itself.
 
-The archiver maintains it from the change log, so it covers what any release writes. Of a URL it has
-only the start of the hash that the endpoint already has. A search checks each candidate.
+    PREFIX:tenant-search            a sorted set of "TERM<tab>ID", searched by prefix; the member
+                                    "filled" says that a full ``sweep`` has been completed
+    PREFIX:tenant-search:current    a hash from a tenant's id to its members of that set, as JSON
+
+The archiver, a background process, updates the index from the log of changes to tenants, so the
+index covers what any release of Notify writes. It may lag behind, so a search checks each candidate
+against the stored tenant.
 """
 
 import unicodedata
@@ -23,8 +28,10 @@ _PAGE: Final = 100
 _FILLED: Final = "filled"
 _HASH_DIGITS: Final = 8
 
-# KEYS: the two of the index, the tenant and its endpoints. ARGV: the id, the name that was read,
-# and its term. If the name has changed since, the log has another change for it.
+# Replaces one tenant's entries in the index. It does nothing if the name has changed since the
+# caller read it, because that change is in the log and leads to another repair.
+# KEYS: the index's two keys, the tenant, and its endpoints.
+# ARGV: the tenant's id, the name that the caller has read, and that name's term.
 _REPAIR: Final = Script(f"""
 local index, current, tenant, endpoints = unpack(KEYS)
 local id, name, term = unpack(ARGV)
@@ -62,13 +69,13 @@ class TenantSearch:
         self._endpoints = EndpointStore(redis, prefix=prefix)
 
     def named(self, start: str, limit: int) -> list[Tenant]:
-        """Returns the tenants whose names begin like this, in any case."""
+        """Returns up to ``limit`` tenants whose names begin with ``start``, ignoring case."""
         term = _name_term(start)
         found = self._candidates(term, limit)
         return [each for each in found if each.name and _name_term(each.name).startswith(term)]
 
     def at_url(self, url: str, limit: int) -> list[tuple[Tenant, list[str]]]:
-        """Returns the tenants that have endpoints with this URL, and the ids of those."""
+        """Returns each tenant that has endpoints with this URL, with the ids of those endpoints."""
         key = hash_recipient("webhook", url)
         tenants = self._candidates(f"url {key[:_HASH_DIGITS]}", limit)
         reads = [self._endpoints.of_tenant_command(each.id) for each in tenants]
@@ -88,7 +95,7 @@ class TenantSearch:
             self._redis.execute(*writes)
 
     def sweep(self) -> Iterator[None]:
-        """Repairs what is indexed and what is stored, and yields after each page."""
+        """Repairs the entries of every indexed or stored tenant, and yields after each page."""
         client, stored = self._client, f"{self._prefix}:tenants"
         for scan, key in (client.hscan, self._current), (client.zscan, stored):
             cursor = None
@@ -102,7 +109,7 @@ class TenantSearch:
     def _candidates(self, term: str, limit: int) -> list[Tenant]:
         """Returns the stored tenants whose index entries begin with ``term``.
 
-        If no archiver has filled the index yet, the first search among any tenants does.
+        If the index has never been filled and any tenant exists, this call fills it first.
         """
         start = f"[{term}".encode(errors="replace")
         with translated(self._client):

@@ -1,9 +1,12 @@
-"""Stored tenants.
+"""Stores tenants in Redis. A tenant is a customer on whose behalf an application sends.
 
-PREFIX:tenant:ID   a hash, written through the change log: ``settings`` as JSON while the tenant
-                   exists, and ``deleted``, the time of its latest deletion in microseconds; it also
-                   has the tenant's ``accounts``
-PREFIX:tenants     a sorted set of the ids that exist, for lists
+    PREFIX:tenant:ID   a hash with ``settings`` (JSON) while the tenant exists, ``deleted`` (the
+                       time of its latest deletion, in microseconds), and a field for each of the
+                       tenant's own accounts at providers, which ``accounts`` writes
+    PREFIX:tenants     a sorted set of the ids of the existing tenants, for paged lists
+
+The hash is written through the change log (``changes``), which is copied to SQL so that tenants can
+be restored after Redis has lost data. The sorted set is derived from the hashes.
 """
 
 import json
@@ -23,6 +26,8 @@ from notify.stores.redis.connection import Replication, SharedRedis
 
 ACCOUNT_FIELD: Final = "account:"
 
+# Lua functions that maintain two indexes: the list of tenants, and the index from a sender's number
+# to the account that has it.
 TENANT_INDEX_FUNCTIONS: Final = f"""
 -- Calls `act` with the index's field and value for each number of a tenant's accounts.
 local function each_number(prefix, id, act)
@@ -52,8 +57,11 @@ local function index_tenant(prefix, id)
 end
 """
 
-# KEYS: the log, the tenant, its endpoints, its accounts' health and its wording. ARGV: the prefix,
-# the id, the author, the settings or "", and perhaps the settings that it must still have.
+# Stores or deletes a tenant. Returns 1 if the tenant existed, and 0 if it did not, or if its
+# settings were not the expected ones.
+# KEYS: the change log, the tenant, its webhook endpoints, its accounts' health and its own texts.
+# ARGV: the prefix, the id, the change's author, the new settings ("" to delete the tenant), and
+# optionally the settings that the tenant must still have for anything to be written.
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -107,7 +115,7 @@ class TenantStore:
         return Command("HGETALL", self._key(id), parse=partial(_read, id), read_only=True)
 
     def page(self, after: str | None, limit: int) -> Page[Tenant, str]:
-        """Returns the tenants that follow an id, and the ``after`` of the next page, if any."""
+        """Returns up to ``limit`` tenants whose ids sort after ``after``, and the next cursor."""
         start = "-" if after is None else f"({after}"
         ids: Command[list[str]] = Command(
             *("ZRANGEBYLEX", f"{self._prefix}:tenants", start, "+", "LIMIT", 0, limit + 1),
@@ -121,10 +129,10 @@ class TenantStore:
         self._write(tenant.id, by, _settings_of(tenant))
 
     def update(self, id: str, change: Callable[[Tenant], Tenant], *, by: str) -> Tenant | None:
-        """Applies ``change`` to a tenant, and returns the result, or None if the tenant is not
-        stored.
+        """Replaces a tenant with the result of ``change``, and returns that result.
 
-        Starts over if another change has come in between.
+        Returns None if the tenant is not stored. If another process changes the tenant meanwhile,
+        ``change`` is called again.
         """
         while True:
             self._redis.execute(read := Command[dict[str, str]]("HGETALL", self._key(id)))
@@ -135,7 +143,10 @@ class TenantStore:
                 return changed
 
     def delete(self, id: str, *, by: str) -> bool:
-        """Deletes it with all that it has, and its history. Returns whether it existed."""
+        """Deletes a tenant with its accounts, endpoints, texts and history.
+
+        Returns whether the tenant existed.
+        """
         return self._write(id, by, "")
 
     def _write(self, id: str, by: str, settings: str, *expected: str) -> bool:

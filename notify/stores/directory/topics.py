@@ -1,12 +1,16 @@
-"""Subscriptions to topics. PERSON is the hash of a person's id, and times are epoch microseconds.
+"""Stores in Redis which people are subscribed to which topics.
 
-    PREFIX:following:PERSON   a hash from each of their topics to "TIME ID". It is written through
-                              the change log, and the two sorted sets are derived from it.
-    PREFIX:topics-of:PERSON   the same topics, for paged lists
-    PREFIX:topic:TOPIC        "PERSON TIME ID" for each subscriber
+A topic is a named list of people, to all of whom an application can send with one request (a
+broadcast). PERSON below is the hash of a person's id, ID the id itself, and TIME the time of the
+subscription in epoch microseconds.
 
-Both sets are in lexical order. A person's hash is therefore a cursor that survives any change, and
-several topics can be merged without remembering who has been seen.
+    PREFIX:following:PERSON   a hash from each of the person's topics to "TIME ID"
+    PREFIX:topics-of:PERSON   a sorted set of the same topics, for paged lists
+    PREFIX:topic:TOPIC        a sorted set with "PERSON TIME ID" for each subscriber
+
+The hash is written through the change log (``changes``), so that it can be restored from SQL. The
+two sets are derived from it, and are in lexical order. PERSON is therefore a paging cursor that
+survives any change, and several topics can be merged without remembering who has been seen.
 """
 
 import time
@@ -23,7 +27,7 @@ from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.stores.redis.commands import Command, Script
 from notify.stores.redis.connection import Replication, SharedRedis, translated
 
-# A script blocks the server for some milliseconds with so many changes.
+# The most changes in one script call, which then blocks Redis for some milliseconds.
 _PER_SCRIPT: Final = 250
 
 TOPIC_INDEX_FUNCTIONS: Final = f"""
@@ -54,15 +58,18 @@ local function index_subscriptions(prefix, person)
   end
 end
 """
-"""They need ``CHANGE_FUNCTIONS``."""
+"""Lua functions that update the two sorted sets. They need ``CHANGE_FUNCTIONS``."""
 
+# The start of both scripts. KEYS: the change log. ARGV: the prefix and the change's author.
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + TOPIC_INDEX_FUNCTIONS
     + f"local log, prefix, by, PEOPLE = KEYS[1], ARGV[1] .. ':', ARGV[2], '{PEOPLE}'"
 )
-# Further arguments: the caller's time; then a topic, a hash, and an id or "" to unsubscribe, for
-# each change. Returns how many subscriptions were added, and how many removed.
+# Subscribes and unsubscribes people, and returns how many subscriptions were added and removed. A
+# subscription from before the person's erasure is replaced as if it did not exist.
+# Further ARGV: the caller's time; then for each change a topic, a person's hash, and the person's
+# id, or "" to unsubscribe.
 _CHANGE: Final = Script(
     _PRELUDE
     + """
@@ -88,6 +95,7 @@ end
 return {added, removed}
 """
 )
+# Deletes the subscriptions of the person with the hash ARGV[3], and returns their number.
 _ERASE: Final = Script(
     _PRELUDE
     + """
@@ -101,7 +109,7 @@ return count
 
 
 class Subscription(NamedTuple):
-    """The person with this ``id`` has followed ``topic`` ``since`` that time."""
+    """One person's subscription to a topic. ``id`` is the person's id."""
 
     topic: str
     id: str
@@ -155,7 +163,10 @@ class TopicStore:
         return [each.reply for each in counts]
 
     def subscribers(self, limits: Mapping[str, int], after: str) -> list[dict[str, Subscription]]:
-        """Returns for each topic up to so many subscribers that follow a key, by their keys."""
+        """Returns a page of subscribers for each topic in ``limits``, keyed by the person's hash.
+
+        ``limits`` has the page size for each topic. Each page begins after the hash ``after``.
+        """
         reads = [
             Command(
                 *("ZRANGEBYLEX", self._topic(topic), f"({after}!", "+", "LIMIT", 0, limit),
@@ -169,7 +180,8 @@ class TopicStore:
         return [each.reply for each in reads]
 
     def topics_of(self, key: str, after: str = "", limit: int = -1) -> list[Subscription]:
-        """Returns a person's subscriptions to the topics whose names follow ``after``."""
+        """Returns a person's subscriptions in order of topic, beginning after the topic ``after``.
+        """
         names: Command[list[str]] = Command(
             *("ZRANGEBYLEX", f"{self._prefix}:topics-of:{key}", f"({after}", "+"),
             *("LIMIT", 0, limit),
@@ -183,7 +195,11 @@ class TopicStore:
         return [_read(*each) for each in zip(names.reply, values.reply, strict=True) if each[1]]
 
     def times_command(self, key: str, topics: Sequence[str]) -> Command[dict[str, datetime]]:
-        """Reads since when a person follows each of these topics, in another step's round trip."""
+        """Returns a command that reads when a person subscribed to each of these topics.
+
+        Its reply omits the topics that the person is not subscribed to. The command can share a
+        round trip with others.
+        """
 
         def parse(values: Sequence[str | None]) -> dict[str, datetime]:
             found = zip(topics, values, strict=True)

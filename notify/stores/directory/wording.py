@@ -1,9 +1,11 @@
-"""Tenants' own wording of templates' texts.
+"""Stores the wording with which a tenant replaces the named texts of a template.
 
-PREFIX:wording:TENANT   a hash, written through the change log: for each template, its texts by
-                        language and name, as JSON
+A tenant is a customer on whose behalf an application sends. ``PREFIX:wording:TENANT`` is a Redis
+hash from a template's name to JSON, which has the tenant's texts by language and then by name. It
+is written through the change log (``changes``), so that it can be restored from SQL.
 
-It is apart from the tenant's hash, which every message of the tenant reads whole.
+The wording is kept apart from the tenant's own hash, because that hash is read whole for every
+message of the tenant.
 """
 
 import json
@@ -17,8 +19,11 @@ from notify.stores.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.stores.redis.commands import Command, Script
 from notify.stores.redis.connection import Replication, SharedRedis
 
-# KEYS: the log, the tenant and its wording. ARGV: the author, the template, the language, and its
-# texts as JSON, or "" to delete them.
+# Replaces one language's texts for a template. Returns "ok", "no tenant", or "restoring" while
+# Redis waits for lost data to be restored.
+# KEYS: the change log, the tenant, and its wording.
+# ARGV: the change's author, the template, the language, and the texts as JSON, or "" to delete
+# them.
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + """
@@ -40,7 +45,10 @@ return 'ok'
 
 
 class WordingStore:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Reads and writes tenants' wording in Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable`` if Redis fails.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis
@@ -48,6 +56,7 @@ class WordingStore:
         self._prefix = prefix
 
     def get(self, tenant: str, template: str) -> Wording:
+        """Returns a tenant's texts for a template by language and name. It may have none."""
         self._redis.execute(command := self.get_command(tenant, template))
         return command.reply
 
@@ -59,7 +68,10 @@ class WordingStore:
     def put(
         self, tenant: str, template: str, language: str, texts: Mapping[str, str], *, by: str
     ) -> None:
-        """Replaces one language's texts; without any, it deletes them. Raises ``NotFound``."""
+        """Replaces a template's texts in one language. Empty ``texts`` delete that language.
+
+        ``by`` is the change's author. Raises ``NotFound`` if the tenant does not exist.
+        """
         own = f"{self._prefix}:{TENANTS}{tenant}", f"{self._prefix}:{WORDING}{tenant}"
         arguments = by, template, language, json.dumps(dict(texts)) if texts else ""
         written = _WRITE.command((log_key(self._prefix), *own), arguments, str)

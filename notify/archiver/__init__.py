@@ -1,19 +1,23 @@
-"""The archiver: the process that fills the archive, and acts on what the archive holds.
+"""The archiver: the process that fills the archive (the SQL database), and acts on what it holds.
 
-``process`` lists its jobs, which ``jobs`` runs in threads:
+Workers leave their results in Redis and RabbitMQ, and the archiver stores them. ``process`` lists
+its jobs, which run in threads. These are the main ones:
 
-- ``archiver`` takes dead letters and receipts from RabbitMQ (through ``consumer``) in batches.
-  Dead letters pass through ``letters`` on their way into the archive.
+- ``archiver`` takes dead letters (undeliverable messages) and receipts (providers' delivery
+  reports) from RabbitMQ in batches, through ``consumer``. Dead letters pass through ``letters`` on
+  their way into the archive.
 - ``poller`` polls Redis and the archive for the other jobs, and wakes those that have work.
 - ``mover`` moves the workers' records from Redis.
 - ``settling`` stores receipts, and applies their effects to Redis.
 - ``inbox`` stores the items of the in-app inbox, which ``archiver`` takes from their queue.
-- ``callbacks`` publishes the outbox of status callbacks.
-- ``reply_texts`` turns SMS replies into callbacks, and ``sequence_replies`` into acknowledgements.
+- ``callbacks`` publishes the outbox of status callbacks (webhooks to applications).
+- ``reply_texts`` turns SMS replies into callbacks, and ``sequence_replies`` ends the series of
+  reminders that they answer.
 - ``retention`` purges old data.
 
-No job starts while Redis belongs to another archive. ``ownership`` decides that, and ``standing``
-acts on it. ``wrong_archive`` stops a command in the same case.
+A site's Redis belongs to exactly one archive, and no job starts in an archiver that has another.
+``ownership`` decides that, and ``standing`` acts on it. ``wrong_archive`` stops a command in the
+same case.
 
 The SQL that these jobs run is in ``archive``.
 """

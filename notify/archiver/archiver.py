@@ -1,10 +1,11 @@
-"""Moves dead letters from RabbitMQ into the archive.
+"""Consumes a RabbitMQ queue into the archive (the SQL database), in batches and without loss.
 
-It collects letters into a batch, commits the batch, and only then acknowledges it. While the
-archive is unavailable it consumes nothing, so that the letters stay safe in RabbitMQ instead of
-being redelivered in a loop. It probes the archive with the batch that failed, because adding a
-letter twice does no harm. Receipts are taken from their queue in the same way, by one of the
-``jobs`` that ``process`` lists.
+The archiver process runs one ``Archiver`` for dead letters (messages that could not be delivered),
+and one for each of its other queues, such as the providers' delivery receipts. An ``Archiver``
+collects messages into a batch, commits the batch, and only then acknowledges it. While the archive
+is unavailable it consumes nothing, so that the messages stay safe in RabbitMQ instead of being
+redelivered in a loop. It probes the archive with the batch that failed, because adding an item
+twice does no harm.
 """
 
 import logging
@@ -48,7 +49,11 @@ _MAX_BATCH_BYTES: Final = 16 * 2**20
 
 
 class Archive(Protocol[_Item]):
-    """The part of ``DeadLetterStore`` that the archiver uses, and that its wrappers implement."""
+    """Where an ``Archiver`` puts its items. ``DeadLetterStore`` is one implementation.
+
+    ``create`` prepares the storage. ``add`` stores a batch and returns the number of new items; it
+    must be safe to repeat. Both raise ``StoreUnavailable`` during an outage.
+    """
 
     def create(self) -> None: ...
 
@@ -57,7 +62,11 @@ class Archive(Protocol[_Item]):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchiverQueue:
-    """A queue, how its messages become items, and what the log says of them."""
+    """A queue to archive, with the function that decodes its messages into items.
+
+    ``items`` is the plural noun for the items in log messages, and ``consuming`` is the line that
+    is logged when consuming begins.
+    """
 
     name: str
     read: MessageReader
@@ -77,7 +86,7 @@ RECEIPTS_QUEUE: Final = ArchiverQueue(
 
 
 class NotStored(Exception):
-    """These items could not be stored, and were not acknowledged."""
+    """Raised when a batch could not be stored. Its ``items`` were not acknowledged."""
 
     def __init__(self, items: Sequence[Any], problem: str) -> None:
         super().__init__(problem)
@@ -86,8 +95,11 @@ class NotStored(Exception):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchiverOptions:
-    """A batch is committed when it has ``batch_size`` items, or its first item has waited for
-    ``batch_wait`` seconds. The consumer is renewed after ``renew_after`` seconds without an item.
+    """The size and timing of an ``Archiver``'s batches.
+
+    A batch is committed when it has ``batch_size`` items, or its first item has waited for
+    ``batch_wait`` seconds. After ``renew_after`` seconds without an item, the consumer subscribes
+    to the queue afresh.
     """
 
     batch_size: int = 500
@@ -95,7 +107,7 @@ class ArchiverOptions:
     renew_after: float = 30.0
 
 
-# Receipts are small, and a transaction has a fixed cost of about a hundred of them.
+# Receipts get large batches, because a transaction's fixed cost equals that of about 100 receipts.
 RECEIPT_OPTIONS: Final = ArchiverOptions(batch_size=2000)
 
 
@@ -128,7 +140,7 @@ class Archiver:
         self._outage_began: datetime | None = None
 
     def run(self) -> None:
-        """Returns soon after the stop. Items that are not archived by then stay in RabbitMQ."""
+        """Archives until ``stop`` is set. Items that are not archived by then stay in RabbitMQ."""
         self._wait_for_store(())
         while not self._stop.is_set():
             try:
@@ -233,7 +245,7 @@ class _BatchWriter:
         """Receives items, acknowledges a committed batch, and begins the next one if it is due."""
         received, options = self._consumer.received, self._options
         if self._batch is not None and self._buffer_is_full():
-            # Items that are not read from the connection wait in RabbitMQ.
+            # Stop reading from the connection, so that further items wait in RabbitMQ.
             wait([self._batch.commit], _POLL_SECONDS)
         elif self._batch is None and received:
             due_in = received[0].at + options.batch_wait - time.monotonic()
@@ -286,7 +298,10 @@ class _BatchWriter:
         )
 
     def _acknowledge_if_committed(self) -> None:
-        """Raises ``NotStored`` if the commit has failed or takes too long."""
+        """Acknowledges the pending batch once it is committed.
+
+        Raises ``NotStored`` if the commit has failed or takes too long.
+        """
         batch = self._batch
         if batch is None:
             return
@@ -321,5 +336,5 @@ def _in_background(work: Callable[[], int]) -> Future[int]:
 
 
 def _backoff() -> Backoff:
-    """The jitter keeps several archivers from retrying all at once."""
+    """Returns a backoff with jitter, so that several archivers do not retry all at once."""
     return Backoff(_FIRST_PAUSE, _LONGEST_PAUSE, jitter=0.2)

@@ -1,6 +1,9 @@
-"""Publishes status callbacks from the archive's outbox, and marks them as published.
+"""Publishes status callbacks: the webhooks that tell applications what became of their messages.
 
-A callback that is published twice has the same id and content, so it is sent once.
+Callbacks wait in outbox tables of the archive (the SQL database). The archiver process publishes
+them to RabbitMQ, where workers send them like any other webhook, and then marks them as published.
+A crash in between is harmless: a callback that is published twice has the same id and content, so
+workers send it once.
 """
 
 import json
@@ -33,10 +36,12 @@ _BATCH_SIZE: Final = 500
 
 
 class CallbackRelay:
-    """Publishes the outbox. Its methods get the callbacks that are configured at the time.
+    """Moves callbacks from the outbox tables to RabbitMQ.
 
-    ``before_moving`` is called before a batch with callbacks for the bulk queue is published.
-    ``add_labels`` completes the webhook of a sequence's ending.
+    Each method takes the currently configured callbacks by name, since a reload can change them.
+    ``before_moving`` is called before publishing a batch in which a callback was moved from the
+    normal queue to the bulk queue. ``add_labels`` adds labels to a webhook that reports the end of
+    a sequence (a series of timed notifications, such as reminders).
     """
 
     def __init__(
@@ -54,10 +59,10 @@ class CallbackRelay:
         self._add_labels = add_labels
 
     def publish(self, callbacks: Mapping[str, CallbackSettings]) -> bool:
-        """Publishes one batch of each outbox, and returns whether more may wait.
+        """Publishes one batch of each outbox, and returns whether more callbacks may be waiting.
 
-        Events that their application has not asked for are deleted. Those for a name that is not
-        configured wait until it is. Raises ``Unavailable`` and ``PublishError``.
+        Events that their application has not asked for are deleted. Events for a callback name that
+        is not configured stay until that name is. Raises ``Unavailable`` and ``PublishError``.
         """
         return max(self._publish_from(each, callbacks) for each in OUTBOXES)
 
@@ -77,7 +82,8 @@ class CallbackRelay:
                 webhook = Notification.from_dict(json.loads(row.webhook)).with_trace(row.trace)
                 if row.state in SEQUENCE_EVENTS:
                     webhook = self._add_labels(webhook)
-            except InvalidNotification as error:  # Erasing a person may have changed it.
+            # Erasing a person's data may have left the stored webhook invalid.
+            except InvalidNotification as error:
                 log.error("invalid callback dropped", extra=recurring(problem=str(error)))
                 unwanted.append(row.seq)
             else:

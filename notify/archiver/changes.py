@@ -1,8 +1,12 @@
-"""Keeps people, preferences, suppressions and expiring subjects the same in Redis and SQL.
+"""Keeps a durable copy in SQL of the data that lives in Redis, and restores Redis from that copy.
 
-``ChangeKeeper`` moves changes from the log to the archive, and restores what Redis has lost.
-``Copier`` finds what Redis has without a change in the log: what 0.4 or earlier has stored,
-and everything that is newer than an archive that was restored from a backup.
+The data are people, preferences, suppressions (addresses that must not be contacted), and expiring
+entries such as cancellations. Each such item is called a subject, and Redis appends every change of
+a subject to a change log. The archiver process runs both classes here as jobs.
+
+``ChangeKeeper`` moves changes from the log to the archive (the SQL database), and restores what
+Redis has lost. ``Copier`` finds data in Redis that has no change in the log: what release 0.4 or
+earlier has stored, and everything that is newer than an archive that was restored from a backup.
 """
 
 import logging
@@ -35,7 +39,7 @@ from notify.stores.losses.sync import INDEXED, PAGE, ChangeSync, LogPage
 
 log = logging.getLogger(__name__)
 
-# Changes gather for so many seconds after a commit.
+# Seconds to wait after a commit, so that the next commit takes several changes.
 _GATHERING: Final = 0.1
 _RETRY_PAUSE: Final = 0.05
 _COPY_RECENT_EVERY: Final = 10.0
@@ -46,8 +50,11 @@ _CLOCK_MARGIN: Final = timedelta(seconds=30)
 
 
 class ChangeKeeper:
-    """Several may run at once. ``archiver`` is false for a command, which will not be there to
-    restore a later loss. Methods raise ``Unavailable``."""
+    """Moves changes from Redis's log to the archive, and writes back what Redis has lost.
+
+    Several keepers may run at once. Pass ``archiver=False`` in a one-off command, so that Redis
+    does not count on it to restore a later loss. Methods raise ``Unavailable``.
+    """
 
     def __init__(self, redis: ChangeSync, archive: Database, *, archiver: bool) -> None:
         self._redis = redis
@@ -55,7 +62,10 @@ class ChangeKeeper:
         self._archiver = archiver
 
     def step(self) -> bool:
-        """Archives a page of changes and restores a page of subjects. Returns whether to go on."""
+        """Archives a page of changes, and restores a page of subjects if Redis lacks any.
+
+        Returns whether another step is needed.
+        """
         if not self.has_work(self._redis.read(limit=1), ensure_identity(self._archive)):
             return False
         with self._archive.writing() as connection:
@@ -65,7 +75,8 @@ class ChangeKeeper:
             if page.archive != archived[IDENTITY]:
                 self._redis.adopt_archive(archived)
                 page = self._redis.read()
-            # The wait must not end before it is known whether results are missing too.
+            # Check now whether Redis has lost delivery results too, because the pause in sending
+            # that follows a loss must not end before that is known.
             self._redis.compare_counter(archived.get(COUNTER, 0))
             if restoring := has_others(connection, page.position, page.changes):
                 self._redis.mark_lost()
@@ -96,12 +107,15 @@ class ChangeKeeper:
         return not settled or not complete or len(page.changes) == PAGE
 
     def catch_up(self) -> None:
-        """Returns when the archive has every earlier change, and Redis lacks nothing."""
+        """Repeats ``step`` until the archive has every earlier change, and Redis lacks nothing."""
         while self.step():
             time.sleep(self._archive.write_pause)
 
     def has_work(self, page: LogPage, archived: Mapping[str, int]) -> bool:
-        """Whether Redis has changes, or disagrees with these rows of the archive's ``meta``."""
+        """Whether Redis has changes to archive, or disagrees with the archive.
+
+        ``archived`` holds the rows of the archive's ``meta`` table.
+        """
         unannounced = self._archiver and page.position and not page.has_archiver
         if page.changes or (page.lost and not page.is_held) or unannounced:
             return True
@@ -109,7 +123,7 @@ class ChangeKeeper:
 
 
 def adopt_archive(redis: ChangeSync, archive: Database) -> None:
-    """Makes Redis refer to this archive, as the keeper's next step would."""
+    """Registers this archive in Redis as the site's archive, as ``ChangeKeeper.step`` would."""
     ensure_identity(archive)
     with archive.writing() as connection:
         last_change(connection, lock=True)
@@ -117,7 +131,10 @@ def adopt_archive(redis: ChangeSync, archive: Database) -> None:
 
 
 def copy_subjects(redis: ChangeSync, archive: Database, subjects: list[str]) -> bool:
-    """Logs those that differ from the archive. Returns False if the keeper must catch up first."""
+    """Logs a change for each of the subjects whose state in Redis differs from the archive's.
+
+    Returns False if ``ChangeKeeper`` must catch up first.
+    """
     with archive.writing() as connection:
         # Under the lock, every change is either in the archive or still in the log.
         last = last_change(connection, lock=True)
@@ -127,8 +144,10 @@ def copy_subjects(redis: ChangeSync, archive: Database, subjects: list[str]) -> 
 class Copier:
     """Compares Redis with the archive, a page at a time, and logs what differs as a change.
 
-    It reads all suppressions at its start and once a day, and the recent ones in between. At the
-    same times it adopts marks and modes, and repairs the lists of tenants and subscriptions.
+    A full pass runs at the start and once a day. It reads all suppressions, the marks that record
+    erasures of personal data, and the modes that operators have set for providers. It also repairs
+    the lists of tenants and subscriptions. The passes in between read only the recent suppressions
+    and the archived modes.
     """
 
     def __init__(
@@ -185,7 +204,10 @@ class Copier:
         self._compared_until = began - _CLOCK_MARGIN
 
     def _reindex(self) -> Iterator[list[str]]:
-        """Yields an empty page after each step, because these need no comparison."""
+        """Repairs Redis's lists of the archived subjects, and yields an empty page after each step.
+
+        The pages are empty because these subjects need no comparison.
+        """
         for family in INDEXED:
             for subjects in self._archived(family):
                 self._redis.reindex(subjects)
@@ -201,7 +223,11 @@ class Copier:
 
 
 def record_checkpoint(redis: ChangeSync, archive: Database) -> bool:
-    """Tells Redis how far the archive's records have come. There is never a next page."""
+    """Copies the archive's checkpoint, the number of its latest change of a record, to Redis.
+
+    An archive whose checkpoint is below Redis's must have been restored from a backup. Always
+    returns False, which tells the job that no work remains.
+    """
     known = redis.records_checkpoint()
     if (checkpoint := move_checkpoint(archive, known)) != known:
         redis.store_records_checkpoint(checkpoint)
@@ -211,7 +237,11 @@ def record_checkpoint(redis: ChangeSync, archive: Database) -> bool:
 def change_jobs(
     redis: ChangeSync, archive: Database, poller: Poller, require_standing: Callable[[], None]
 ) -> dict[str, Job]:
-    """Returns the archiver's jobs, which go on through outages of Redis and of the archive."""
+    """Returns the jobs that archive changes, compare both stores and copy the checkpoint.
+
+    They keep running through outages of Redis and of the archive. ``require_standing`` raises if
+    Redis belongs to another archive.
+    """
     keeper, copier = ChangeKeeper(redis, archive, archiver=True), Copier(redis, archive)
 
     def keep() -> bool:

@@ -1,7 +1,11 @@
-"""The archiver's jobs that compact the ledger, if ``redis.compact_after`` is set.
+"""The archiver's jobs that save memory in Redis by compacting the ledger.
 
-They follow the archive's changes, so a record is committed before its entry is touched. Several
-archivers may do this at once: at worst, two of them look at the same page.
+The ledger is the state of each notification's id in Redis, which prevents duplicate sends. If
+``redis.compact_after`` is set, the entry of a finished notification is replaced after that time
+with a small tombstone, and its details remain only as a record in the archive (the SQL database).
+The job reads the archive's records in the order of their changes, so a record is always committed
+before its entry is compacted. Several archivers may do this at once: at worst, two of them look at
+the same page.
 """
 
 import threading
@@ -35,7 +39,7 @@ def compact_page(
     """
 
     def is_due(record: NotificationRecord) -> bool:
-        # One from the future would otherwise hold up all that follow it.
+        # Use the absolute age, so that a record with a future timestamp cannot block the cursor.
         age = now - max(record.changed_at, record.sent_at or record.changed_at)
         return abs(age.total_seconds()) >= after
 
@@ -61,7 +65,10 @@ def compact_page(
 
 
 def compaction_jobs(stores: Stores, stop: threading.Event) -> dict[str, Job]:
-    """Returns the jobs. Tombstones are also swept after compaction has been switched off."""
+    """Returns the job that deletes expired tombstones and, if enabled, the job that compacts.
+
+    The first job always runs, because tombstones remain after compaction has been switched off.
+    """
     compaction, after = stores.ledger.compaction, stores.settings.redis.compact_after
     sweeper = Sweeper(compaction.sweep, _SWEEP_EVERY)
 

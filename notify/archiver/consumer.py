@@ -1,7 +1,8 @@
-"""The archiver's connection to RabbitMQ: consumes one of its queues.
+"""The RabbitMQ consumer through which the archiver process reads one of its queues.
 
-Every failure of the connection, the channel or the consumer becomes ``BrokerUnavailable``. RabbitMQ
-then requeues the messages that were not acknowledged.
+The consumer decodes messages into a buffer, and leaves it to its caller to acknowledge them once
+they are stored in the database. Every failure of the connection, the channel or the consumer is
+raised as ``BrokerUnavailable``. RabbitMQ then requeues the messages that were not acknowledged.
 """
 
 import time
@@ -24,16 +25,16 @@ from notify.stores.broker.pika_internals import tolerate_undecodable_headers
 _NOT_FOUND: Final = 404
 
 MessageReader: TypeAlias = Callable[[Any, Any, bytes], Any]
-"""Makes an item of pika's method, properties and body. No message may make it raise."""
+"""Decodes a message, given as pika's method, properties and body. It must never raise."""
 
 
 class QueueMissing(BrokerUnavailable):
-    """The queue does not exist: declare the topology."""
+    """The queue does not exist. ``notify queues declare`` creates it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReceivedItem:
-    """What a message holds, with its delivery tag, its time of arrival (monotonic) and its size."""
+    """A decoded message, with its delivery tag, its arrival time (monotonic) and its size."""
 
     tag: int
     item: Any
@@ -126,6 +127,7 @@ class ArchiveConsumer:
 
 
 def read_dead_letter(method: Any, properties: Any, body: bytes) -> DeadLetter:
+    """Decodes a message of the dead-letter queue, which holds what could not be delivered."""
     # The other properties and the routing are archived too, as the header "amqp".
     amqp = {name: value for name, value in vars(properties).items() if value is not None}
     headers = amqp.pop("headers", None) or {}

@@ -1,4 +1,10 @@
-"""The archiver's work for kept content: stores what workers publish, and deletes it again."""
+"""The archiver's jobs that store copies of sent messages, and delete them again.
+
+If a site keeps the content of its messages, workers publish a copy of what they send to a RabbitMQ
+queue. One job stores these copies in the archive (the SQL database). The other deletes a copy when
+it has expired, when its recipient's personal data has been erased, or when the archive has no
+record of its message.
+"""
 
 import logging
 import threading
@@ -24,9 +30,9 @@ log = logging.getLogger(__name__)
 
 _SWEEP_SECONDS: Final = 30.0
 _UNUSED_SECONDS: Final = 3600.0
-# Allows for the difference between clocks, and for a record that is being committed.
+# How long a copy may lack its record, to allow for clock skew and for a commit in progress.
 _RECORD_MICROS: Final = 60_000_000
-# Each message has many copies, and up to a few megabytes.
+# Batches are small, because one AMQP message holds many copies, and up to a few megabytes.
 _OPTIONS: Final = ArchiverOptions(batch_size=8, batch_wait=0.05)
 
 
@@ -60,7 +66,10 @@ def content_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event
 
 
 class ContentArchive:
-    """Stores the copies that no erasure covers. Several archivers may do this at once."""
+    """Stores copies of sent messages unless their recipient was erased, and deletes old copies.
+
+    Several archivers may do this at once.
+    """
 
     def __init__(self, stores: Stores, metrics: ArchiverMetrics) -> None:
         self._stores = stores
@@ -77,9 +86,10 @@ class ContentArchive:
         self._stores.content.create()
 
     def add(self, batches: Sequence[Sequence[KeptCopy] | None]) -> int:
-        """Stores the copies of some messages, and returns how many were new. It may be repeated.
+        """Stores the copies in some AMQP messages, and returns how many were new. Safe to repeat.
 
-        Raises ``StoreUnavailable``, also without Redis, which alone knows what must be dropped.
+        None stands for an unreadable message. Raises ``StoreUnavailable``, also if Redis is down,
+        because only Redis knows who has been erased.
         """
         table, copies = self._stores.content, [copy for each in batches for copy in each or ()]
         if not self._is_counted:
@@ -87,8 +97,9 @@ class ContentArchive:
             self._is_counted = True
         erased = self._erased(copies)
         new = table.add([each for each, gone in zip(copies, erased, strict=True) if not gone])
-        # An erasure first leaves its mark and then deletes the content, so one that missed this
-        # batch has left its mark by now. An interrupted attempt may have stored any of them.
+        # Check again, in case an erasure ran meanwhile. An erasure writes its mark to Redis before
+        # it deletes content, so if it missed this batch, its mark is visible by now. Check all
+        # copies, because an interrupted earlier attempt may have stored any of them.
         erased = self._erased(copies)
         if covered := [each for each, gone in zip(copies, erased, strict=True) if gone]:
             table.remove(table.numbers_of(covered))
@@ -100,7 +111,7 @@ class ContentArchive:
         return new
 
     def sweep(self) -> bool:
-        """Deletes a page of what has expired, is erased or has no record.
+        """Deletes a page of copies that have expired, belong to erased people or have no record.
 
         Returns whether there may be more. Raises ``Unavailable``.
         """
@@ -113,7 +124,8 @@ class ContentArchive:
             return False
         if table.remove_expired(now) == PAGE:
             return True
-        # A copy is published after its record, so the archive has the records of all these.
+        # A copy is published after its record is written, so the record of every copy before this
+        # time should have reached the archive.
         archived_until = micros(min(now, stores.stream.oldest() or now)) - _RECORD_MICROS
         if not (page := table.heads(self._checked, archived_until)):
             return False

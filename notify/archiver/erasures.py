@@ -1,9 +1,13 @@
-"""The archiver's job that erases the dead letters which arrive after their person's erasure.
+"""The archiver's job that erases dead letters which are stored after their recipient's erasure.
 
-A worker drops an erased person's notification at its claim. But a dead letter may already be in
-RabbitMQ, may be made without a claim, or may have been queued by 0.3 or earlier. This job follows
-the archive, so that storing letters needs no Redis. An erasure leaves its marks before it searches
-the archive, so each letter is found by one of the two.
+An erasure deletes a person's data, including their dead letters (messages that could not be
+delivered) in the SQL archive. Workers drop an erased person's notification when they claim it for
+sending. But a dead letter may still arrive later: it may have been in RabbitMQ already, may be made
+without a claim, or may have been queued by release 0.3 or earlier.
+
+This job checks letters after they are stored, so that storing them needs no Redis. An erasure
+writes its marks (which say what was erased, and when) to Redis before it searches the archive, so
+either the erasure or this job finds each letter.
 """
 
 import logging
@@ -63,14 +67,18 @@ class LateLetters:
         return True
 
     def _check_step(self, head: LetterHead, about: Person) -> None:
-        """Erases somebody else's step, if its sequence is older than its first person's erasure."""
+        """Erases a letter that went to somebody else but is about a person who has been erased.
+
+        Such a letter is a step of a sequence, such as an escalation to a colleague. It is erased if
+        it is older than the erasure of ``about``, the sequence's first person.
+        """
         for row in self._stores.dead_letters.get(head.seq):
             if about.erased_since(row.letter.created_at):
                 self._archive.erase([head.seq])
                 log.info("dead letter about an erased person erased", extra=event(seq=head.seq))
 
     def _unlist(self, head: LetterHead) -> None:
-        """Takes the people off a broadcast's list who were erased after it was accepted."""
+        """Removes from a dead broadcast's recipients those who were erased after its acceptance."""
         people = self._stores.people.get_many(head.listed)
         for row in self._stores.dead_letters.get(head.seq):
             if keys := [

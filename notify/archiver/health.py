@@ -1,6 +1,7 @@
-"""What an archiver knows about its archive: whether it can be used, and whether it was restored.
+"""Tracks whether the archive (the SQL database) works, and whether it was restored from a backup.
 
-The exporter has no access to the archive, so the archiver's note in Redis passes both on.
+The archiver process includes both findings in the sign of life that it writes to Redis. The metrics
+exporter reads them there, because it has no access to the archive itself.
 """
 
 import math
@@ -20,14 +21,16 @@ from notify.stores.losses.sync import LogPage
 
 _STEP_EVERY: Final = 1.0
 _PROBE_EVERY: Final = 30.0
-# Longer than the pause after which a job repeats a failed access.
+# A failure within this many seconds of a recovery is a relapse. This is longer than the pause after
+# which a job repeats a failed access.
 _RELAPSE_WITHIN: Final = 45.0
 
 
 def is_archive_restored(stores: Stores) -> bool:
-    """Whether Redis knows of records that the archive lacks, until ``notify recover`` has run.
+    """Whether the archive is older than Redis remembers it, or was replaced by another archive.
 
-    Redis is read first, so that a working archiver causes no alarm. Raises ``Unavailable``.
+    This stays true until ``notify recover`` has run. Redis is read first, so that an archiver that
+    writes between the two reads causes no false alarm. Raises ``Unavailable``.
     """
     return _shows_restore(stores.change_sync.read(limit=1), read_meta(stores.database))
 
@@ -38,10 +41,11 @@ def _shows_restore(redis: LogPage, archived: Mapping[str, int]) -> bool:
 
 
 class ArchiveHealth:
-    """Any failed access sets ``problem``, and only a successful ``probe``, a write, clears it.
+    """The archive's current ``problem``, which is empty while the archive works. Thread-safe.
 
-    A nearly full disk can accept the probe and refuse larger writes. A problem that returns soon
-    after a probe therefore stays until the failures have ceased. Thread-safe.
+    Any failed access sets ``problem``, and only a successful ``probe`` (a test write) clears it. A
+    nearly full disk can accept the probe and refuse larger writes. A problem that returns soon
+    after a successful probe therefore stays until the failures have ceased.
     """
 
     def __init__(
@@ -76,6 +80,8 @@ class ArchiveHealth:
                 self.problem, self._cleared_at = "", self._clock()
 
     def jobs(self, stores: Stores, poller: Poller) -> dict[str, Job]:
+        """Returns the jobs that keep ``problem`` and ``is_restored`` up to date."""
+
         def compare() -> None:
             self.is_restored = is_archive_restored(stores)
 

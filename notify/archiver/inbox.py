@@ -1,4 +1,10 @@
-"""The archiver's work for the inbox: stores the items that workers publish."""
+"""The archiver's jobs that store and delete the items of the in-app inbox.
+
+Workers deliver an in-app notification by publishing an item to a RabbitMQ queue, and one job stores
+these items in the SQL database. An item is dropped if, while it was queued, it was deleted, its
+notification was withdrawn by the sender, or its recipient's personal data was erased. The other job
+deletes the stored items of withdrawn notifications.
+"""
 
 import logging
 import threading
@@ -22,7 +28,7 @@ _WITHDRAWAL_SECONDS: Final = 1.0
 
 
 def _read_item(method: Any, properties: Any, body: bytes) -> NewItem | None:
-    """Reads a message of the inbox's queue. One that cannot be read is logged, and None."""
+    """Decodes a message of the inbox's queue. Logs an unreadable one, and returns None for it."""
     try:
         return decode_item(body)
     except MessageError as error:
@@ -55,7 +61,7 @@ def inbox_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) 
 
 
 class InboxArchive:
-    """Takes inbox items from the archiver, and drops those that were deleted or erased since."""
+    """Stores batches of inbox items, except those that were deleted or erased while queued."""
 
     def __init__(self, stores: Stores, metrics: ArchiverMetrics) -> None:
         self._stores = stores
@@ -69,17 +75,18 @@ class InboxArchive:
         self._inbox.create()
 
     def add(self, items: Sequence[NewItem | None]) -> int:
-        """Stores a batch, and returns how many items were new. It may be repeated.
+        """Stores a batch, and returns how many items were new. Safe to repeat.
 
-        Raises ``StoreUnavailable``, also without Redis, which alone knows what must be dropped.
+        Raises ``StoreUnavailable``, also if Redis is down, because only Redis knows which items
+        must be dropped.
         """
         readable = [*filter(None, items)]
         dropped = self._to_drop(readable)
         kept = [each for index, each in enumerate(readable) if index not in dropped]
         new = self._inbox.add(kept) if kept else 0
-        # An erasure or a deletion first leaves its mark and then deletes the items, so one that
-        # missed this batch has left its mark by now. A dropped item may be there from an
-        # interrupted attempt.
+        # Check again, in case an erasure or a deletion ran meanwhile. Each writes a mark to Redis
+        # before it deletes items, so if it missed this batch, its mark is visible by now. Also
+        # remove the dropped items, which an interrupted earlier attempt may have stored.
         overtaken = [readable[index] for index in dropped]
         if overtaken := overtaken + [kept[index] for index in self._to_drop(kept)]:
             self._inbox.remove(overtaken)

@@ -1,4 +1,9 @@
-"""Two wrappers through which dead letters pass on their way into the archive."""
+"""Two wrappers through which dead letters pass on their way into the SQL archive.
+
+A dead letter is a message that could not be delivered. In the archiver process, ``Redriver`` first
+takes out the letters that RabbitMQ gave up on through no fault of their own, and queues them again.
+``CountedArchive`` then stores the rest, with logs and metrics.
+"""
 
 import logging
 import time
@@ -43,7 +48,7 @@ class CountedArchive:
 
     def add(self, letters: Sequence[DeadLetter]) -> int:
         metrics = self._metrics
-        # Nobody waits for a heartbeat that died on its way.
+        # A heartbeat is a synthetic message that tests a queue, so a dead one is not worth keeping.
         kept = [letter for letter in letters if letter.kind is not Kind.HEARTBEAT]
         metrics.heartbeats_dropped.inc(len(letters) - len(kept))
         if not kept:  # Letters that could not be stored may have been published again since.

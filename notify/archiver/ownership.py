@@ -1,7 +1,11 @@
-"""Decides whether an archiver may begin to work. Pure; ``standing`` gathers the facts and acts.
+"""Decides whether an archiver process may begin to work with its archive (its SQL database).
 
-Redis belongs to one archive. An archiver with another one, such as a second host's own SQLite file,
-would take a share of the site's records, and could mistake Redis's data for a loss.
+A site's Redis belongs to exactly one archive, whose identity it stores. An archiver with another
+archive, such as a second host's own SQLite file, would take a share of the site's records, and
+could conclude that Redis has lost data. Each archiver therefore keeps renewing a note in Redis that
+names its archive, and a starting archiver compares these notes with its own.
+
+The functions here do no I/O. ``standing`` gathers their input, and acts on their verdict.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,16 +21,16 @@ ADVICE: Final = "give every host the same archive.url (notify runbook hosts-disa
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdmissionFacts:
-    """What an archiver knows when it asks to work."""
+    """What a starting archiver knows. ``own`` is its note, and ``roll`` has all notes in Redis."""
 
     own: ArchiverNote
     meta: Mapping[str, int]
     """The rows of its archive's table ``meta``."""
     roll: ArchiverRoll
     first: Sequence[ArchiverNote]
-    """The notes at its first look. One that differs from these has been renewed since."""
+    """The notes at the first check. A note that differs from these has been renewed since."""
     looked_for: float
-    """The seconds since that first look."""
+    """The seconds since that first check."""
     has_seen_outage: bool = False
     """Whether Redis was unavailable meanwhile, so that other archivers' notes may have expired."""
     position: int = 0
@@ -37,21 +41,23 @@ class AdmissionFacts:
 
 @dataclass(frozen=True, slots=True)
 class MayWork:
-    """No other archive has a claim to Redis."""
+    """The archiver may work, because Redis belongs to no other archive."""
 
     reason: ClassVar[str] = ""
 
 
 @dataclass(frozen=True, slots=True)
 class KeepLooking:
-    """Another archiver may be alive or starting. Some seconds will show that."""
+    """Check again in a few seconds, because another archiver may be alive or starting."""
 
     reason: ClassVar[str] = "looking for an archiver that uses another archive"
 
 
 @dataclass(frozen=True, slots=True)
 class NeedsRedis:
-    """The archive is new, and nothing shows that it is the site's."""
+    """The archiver must wait for Redis, which alone can confirm that a new archive is the
+    site's.
+    """
 
     reason: ClassVar[str] = (
         "Redis is unavailable, and must confirm that this new archive is the site's"
@@ -60,11 +66,15 @@ class NeedsRedis:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OtherArchive:
-    """Redis belongs to another archive. Without ``rivals``, an archiver has found that earlier."""
+    """The archiver must wait, because Redis belongs to another archive.
+
+    ``rivals`` are the archivers that use the other archive. If there are none, the verdict rests on
+    an earlier conflict, which is stored in this archive.
+    """
 
     rivals: tuple[ArchiverNote, ...] = ()
     remember: int | None = None
-    """That archive's identity, if this one has yet to store that its archiver has waited."""
+    """The other archive's identity, if the conflict has yet to be stored in this archive."""
 
     @property
     def reason(self) -> str:
@@ -80,6 +90,7 @@ AdmissionVerdict = MayWork | KeepLooking | NeedsRedis | OtherArchive
 
 
 def judge_admission(facts: AdmissionFacts) -> AdmissionVerdict:
+    """Decides whether the archiver may work, must wait, or must check again."""
     own, meta, roll = facts.own, facts.meta, facts.roll
     rivals = tuple(roll.rivals(own.identity, own.location))
     live = [each for each in rivals if each not in facts.first]  # Only a renewal proves life.
@@ -93,7 +104,11 @@ def judge_admission(facts: AdmissionFacts) -> AdmissionVerdict:
 
 
 def judge_without_redis(meta: Mapping[str, int]) -> AdmissionVerdict:
-    """Decides while Redis is down. Dead letters do not need it, so a known archive takes them."""
+    """Decides while Redis is down.
+
+    An archiver may work if its archive has been used before and has no stored conflict, because
+    archiving dead letters (undeliverable messages) needs no Redis.
+    """
     if WAITED_FOR in meta:
         return OtherArchive()
     return MayWork() if has_history(meta) else NeedsRedis()

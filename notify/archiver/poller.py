@@ -1,7 +1,9 @@
-"""The archiver's one poll of Redis and the archive, which wakes the jobs that have work.
+"""Polls Redis and the SQL archive for all of the archiver's jobs, and wakes those that have work.
 
-A poll is one round trip to Redis, and at most one SQL query. It reads states, not events, so no
-wake-up can be lost, and the work of another process is noticed too.
+The archiver process runs many background jobs in threads. One shared poll, four times a second,
+saves each job from querying the stores itself. A poll is one round trip to Redis, and at most one
+SQL query. It reads states, not events, so no wake-up can be lost, and the work of another process
+is noticed too.
 """
 
 import math
@@ -20,13 +22,19 @@ from notify.stores.losses.sync import LogPage
 from notify.stores.redis.connection import Command
 
 _INTERVAL: Final = 0.25
-# A job also makes a step after so many seconds without work, which shows that it is alive.
+# Seconds after which an idle job runs a step anyway, to show that it is alive.
 _LONGEST_WAIT: Final = 60.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Poll:
-    """The state of both stores. A cluster's shards are not polled, because one may be down."""
+    """What one poll found. A Redis cluster's shards are not polled, because one may be down.
+
+    ``archive`` is the work that is pending in SQL, and ``log`` the start of Redis's log of changes
+    to people and their preferences. ``checked_letter`` is the number of the last dead letter that
+    was checked against erasures. ``may_have_records`` says whether records of notifications may be
+    waiting in Redis to be archived.
+    """
 
     archive: Pending
     log: LogPage
@@ -37,7 +45,10 @@ class Poll:
 
 
 def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:
-    """Reads both stores, and begins a hold if Redis is behind. Raises ``Unavailable``."""
+    """Reads both stores, and pauses sending if Redis has lost data that the archive has.
+
+    Raises ``Unavailable``.
+    """
     archive = recent.read() if recent else read_pending(stores.database)
     watch = stores.ledger.restore
     page, checked = stores.change_sync.read_command(1), stores.erasures.checked_command()
@@ -55,7 +66,10 @@ def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:
 
 
 class Poller:
-    """Makes jobs that sleep until a poll shows work for them. ``own_jobs`` must run too."""
+    """Makes jobs that sleep until a poll shows work for them.
+
+    The caller must also run ``own_jobs``, which do the polling.
+    """
 
     def __init__(self, poll: Callable[[], Poll], stop: threading.Event) -> None:
         self.stop = stop
@@ -70,7 +84,11 @@ class Poller:
         has_work: Callable[[Poll], bool],
         pause: float = 0.0,
     ) -> Job:
-        """Returns a job like that of ``repeating``, which waits for work after each ``pause``."""
+        """Returns a job that repeats ``step`` for as long as it returns true.
+
+        The job then sleeps for ``pause`` seconds, and after that until ``has_work`` is true of a
+        poll.
+        """
         woken = threading.Event()
         self._waiting = self._waiting | {woken: has_work}
 

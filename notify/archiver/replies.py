@@ -1,4 +1,10 @@
-"""The archiver's work on STOP and START: applies them, and reports a STOP to an application."""
+"""Applies the STOP and START replies with which people opt out of SMS messages, and back in.
+
+The archiver process calls this module for each such reply in its queue. A STOP adds the number to
+the suppression list (the addresses that must not be contacted), and a START lifts that. A STOP is
+also reported, by a status callback, to the application whose SMS it answers. The functions that
+find that SMS are used for other replies too.
+"""
 
 import logging
 from collections.abc import Callable
@@ -17,19 +23,23 @@ from notify.stores.directory.suppressions import SuppressionList
 
 log = logging.getLogger(__name__)
 
-# Among so many of the latest notifications to the number, we look for the one that was answered.
+# How many of the latest notifications to a number are searched for the one that was answered.
 _SEARCHED: Final = 250
 
 WithTenant = Callable[[Reply], Reply | None]
-"""Finds the tenant of a reply that came while Redis was away. Raises ``LedgerUnavailable``."""
+"""Adds the tenant (customer organization) to a reply that arrived while Redis was unavailable.
+
+Raises ``LedgerUnavailable``.
+"""
 
 
 def carry_out_reply(
     reply: Reply, suppressions: SuppressionList, records: RecordStore, with_tenant: WithTenant
 ) -> None:
-    """May be repeated. Raises ``StoreUnavailable``, so that the reply stays in RabbitMQ.
+    """Applies a STOP or START to the suppression list, and adds a STOP's callback to the outbox.
 
-    The API has usually applied the reply already, but does not fail if Redis is down.
+    The API has usually applied the reply already, but it skips that step if Redis is down. Safe to
+    repeat. Raises ``StoreUnavailable``, so that the reply stays in RabbitMQ.
     """
     try:
         reply = with_tenant(reply) or reply
@@ -70,5 +80,5 @@ def sending_time(record: NotificationRecord, reply: Reply | ReplyText) -> dateti
         return None
     may_have_arrived = record.state in (State.UNKNOWN, State.DELIVERED)
     at = record.sent_at or (record.changed_at if may_have_arrived else None)
-    # A vendor's times may be whole seconds.
+    # Compare whole seconds, because a vendor may report the reply's time without a fraction.
     return at if at and at.replace(microsecond=0) <= reply.at else None

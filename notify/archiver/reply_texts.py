@@ -1,7 +1,10 @@
-"""The archiver's job that turns the texts of replies into callbacks.
+"""The archiver's job that forwards people's SMS replies to applications, as webhooks (callbacks).
 
-A text is acknowledged once RabbitMQ has confirmed its callback. There is no outbox, so the archive
-gets a text only in a dead letter. A sequence that the text answers is ended before that.
+The job reads replies from a RabbitMQ queue, finds the SMS that each one answers, and publishes a
+callback for the workers to send. A reply is acknowledged once RabbitMQ has confirmed its callback.
+No outbox table is used, so a reply's text reaches the SQL archive only if its callback becomes a
+dead letter. If the reply answers a sequence (a series of timed notifications, such as reminders),
+the sequence is ended before the callback is published.
 """
 
 import logging
@@ -37,7 +40,7 @@ log = logging.getLogger(__name__)
 
 
 def _read_text(method: Any, properties: Any, body: bytes) -> ReplyText | None:
-    """Reads a message of the queue. One that can make no callback is logged, and None."""
+    """Decodes a queued reply. If it cannot become a callback, logs that and returns None."""
     try:
         reply = decode_reply_text(body)
         reply_callback_for(reply, None)
@@ -50,7 +53,7 @@ def _read_text(method: Any, properties: Any, body: bytes) -> ReplyText | None:
 _QUEUE: Final = ArchiverQueue(
     name=REPLIES, read=_read_text, items="replies", consuming="consuming replies"
 )
-# Each reply needs a query of its own.
+# Batches are small, because each reply needs a query of its own.
 _OPTIONS: Final = ArchiverOptions(batch_size=100)
 
 
@@ -69,7 +72,7 @@ def reply_jobs(
 
 
 class ReplyRelay:
-    """Publishes a callback for each reply, unless its number has been erased since."""
+    """Publishes a callback for each reply, unless the sender's data has been erased meanwhile."""
 
     def __init__(
         self, stores: Stores, metrics: ArchiverMetrics, end: EndSequence | None = None
@@ -82,7 +85,7 @@ class ReplyRelay:
         self._stores.records.create()
 
     def add(self, items: Sequence[ReplyText | None]) -> int:
-        """Forwards a batch, and returns the number of callbacks. It may be repeated.
+        """Forwards a batch, and returns the number of callbacks. Safe to repeat.
 
         Raises ``StoreUnavailable`` whichever server has failed, so that the replies stay queued.
         """
@@ -99,7 +102,7 @@ class ReplyRelay:
 
     def _forward(self, replies: Sequence[ReplyText]) -> int:
         stores = self._stores
-        # If the latest SMS's record still waited in Redis, a reply would count for an earlier SMS.
+        # Archive the records that wait in Redis first, or a reply might be matched to an older SMS.
         move_waiting(stores.stream, stores.database)
         require_all_erasures(stores)
         erased = stores.erasures.times({each.sender_key for each in replies})
@@ -119,7 +122,8 @@ class ReplyRelay:
 
     def _callback(self, reply: ReplyText) -> Outgoing:
         webhook = reply_callback_for(reply, answered_sms(reply, self._stores.records))
-        # Its age includes the wait for the archiver, so that it cannot outlast an erasure's mark.
+        # Count the callback's age from the reply's arrival, so that it expires before Redis forgets
+        # an erasure of the sender's data.
         envelope = Envelope(notification=webhook, first_queued=reply.received_at)
         exchange, message = encode_for_queue(envelope, now=site_now())
         return Outgoing(key=None, exchange=exchange, message=message)

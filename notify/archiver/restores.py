@@ -1,4 +1,11 @@
-"""The archiver's jobs that keep the ledger's counters, and end the hold of an unmarked copy."""
+"""The archiver's jobs that detect when Redis has lost data, and restore it from the SQL archive.
+
+One job raises a counter in both stores whenever the archive has changed, so a Redis that was
+emptied or rolled back has a lower value than the archive. Sending then pauses (a hold), because
+Redis may have forgotten what was already sent. The other job restores the results of notifications
+and the schedules, and ends the hold. If Redis is marked as coming from a backup, that job only logs
+an error, and an operator must run ``notify recover``.
+"""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -21,8 +28,10 @@ RestoreRedis: TypeAlias = Callable[[Stores, Callable[[], None]], None]
 
 
 def advance_counters(stores: Stores) -> None:
-    """Makes every earlier copy of Redis recognizable, if the archive has changed since the last
-    call. Raises ``Unavailable``."""
+    """Raises the counter in Redis and in the archive, if the archive has changed since last time.
+
+    Every earlier copy of Redis is then recognizable by its lower value. Raises ``Unavailable``.
+    """
     archived = read_meta(stores.database)
     if _has_changed(archived):
         rows = stores.ledger.counters.advance(archived, stores.settings.redis)
@@ -41,6 +50,10 @@ def _has_changed(archived: Mapping[str, int]) -> bool:
 def restore_jobs(
     stores: Stores, restore: RestoreRedis, poller: Poller, require_standing: Callable[[], None]
 ) -> dict[str, Job]:
+    """Returns the job that raises the counters, and the job that restores Redis.
+
+    ``require_standing`` raises if Redis belongs to another archive.
+    """
     advancing = poller.job(
         lambda: advance_counters(stores), lambda poll: _has_changed(poll.archive.meta)
     )
@@ -62,7 +75,8 @@ def restore_jobs(
         else:
             log.warning("the archive has changed; merging it with Redis", extra=recurring())
         restore(stores, on_alive)
-        poller.poll_now()  # Sending waits until the job for changes has seen the hold end.
+        # Poll at once, because sending resumes only when the job ``changes`` has seen the hold end.
+        poller.poll_now()
         log.warning("results and schedules are restored", extra=event())
 
     def restoring(on_alive: Callable[[], None]) -> None:

@@ -1,10 +1,12 @@
-"""Purges records and history by age, and dead letters by age and number, as ``[archive]`` says.
+"""Deletes old data from the archive (the SQL database), as the ``[archive]`` settings say.
 
-Inbox items are purged by age too, if the caller gives ``keep_inbox``, in seconds.
+Notifications' records and other history are purged by age, and dead letters (messages that could
+not be delivered) by age and number. In-app inbox items are purged by age too, if the caller gives
+``keep_inbox``, in seconds.
 
-The archiver does this in a background thread, which takes turns with its other writers. Several
-archivers may purge at once: each deletes what it still finds, and ``archive.writers`` of them
-divide the records among themselves.
+The archiver process does this hourly in a background thread, which pauses between transactions so
+that other writers get their turn. Several archivers may purge at once: each deletes what it still
+finds, and ``archive.writers`` of them divide the records among themselves.
 """
 
 import logging
@@ -44,7 +46,7 @@ _LONGEST_PAUSE: Final = 0.25
 
 
 def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
-    """Returns one purge for each configured limit."""
+    """Returns one purge of dead letters for each configured limit."""
     open_before = now - timedelta(seconds=settings.keep_open)
     purges = [
         Purge(
@@ -102,7 +104,10 @@ def purge(
 def pausing(
     archive: Database, stop: threading.Event, on_alive: Callable[[], None] = lambda: None
 ) -> Callable[[], bool]:
-    """Returns the ``stop`` function for one purge, which also makes its pauses."""
+    """Returns the ``stop`` function for one purge, which calls it between transactions.
+
+    The function sleeps briefly to let other writers in, and returns whether the purge must stop.
+    """
     resumed = time.monotonic()
 
     def pause() -> bool:
@@ -153,7 +158,10 @@ def purging_when_valid(
     stop: threading.Event,
     on_purged: Callable[[int], None],
 ) -> Job:
-    """Like ``purging``, once no file is invalid: such a file may say how long something is kept."""
+    """Like ``purging``, but the job first waits until every configuration file is valid.
+
+    An invalid file might have said that something must be kept for longer.
+    """
 
     def run(on_alive: Callable[[], None]) -> None:
         found = settings
@@ -166,7 +174,7 @@ def purging_when_valid(
             with suppress(ConfigError):
                 found = load_settings(settings.directory)
         keep_inbox = found.inbox.keep if INBOX_CHANNEL in found.channels else None
-        # The loader has compared these limits with the channels' needs.
+        # ``load_settings`` has checked that these limits are long enough for every channel.
         purging(store, found.archive, stop, on_purged, keep_inbox)(on_alive)
 
     return run

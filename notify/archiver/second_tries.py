@@ -1,6 +1,12 @@
-"""The archiver's part in second tries: it publishes them, stops them, and notes when none follows.
+"""Publishes second tries: undelivered SMS or WhatsApp messages, sent again by another provider.
 
-``core.lifecycle.second_tries`` explains the mechanism. Every step may be repeated.
+A worker that sends such a message keeps a copy in Redis for a few minutes. If the provider's
+delivery receipt says "undelivered", the archiver process publishes that copy as generation 2 (the
+second send under the same id). If a later receipt makes the second try pointless, the archiver
+cancels it. If no second try follows, the archiver updates the record, so that the first result
+becomes final.
+
+``core.lifecycle.second_tries`` has the rules. Every step is safe to repeat.
 """
 
 import logging
@@ -53,7 +59,11 @@ class SecondTryRelay:
         self._after = ""
 
     def follow(self, record: NotificationRecord, generations: Sequence[NotificationRecord]) -> None:
-        """Carries out what follows from a due receipt of ``record``. Raises ``PublishError``."""
+        """Starts, stops or counts a second try, after a new receipt for ``record``.
+
+        ``generations`` are the records of all sends under that id, oldest first. Raises
+        ``PublishError``.
+        """
         first, id = generations[0], record.id
         if is_second_try(record, first):
             if record.state is State.DELIVERED and first.state is State.UNDELIVERED:
@@ -63,7 +73,7 @@ class SecondTryRelay:
         elif is_stopped_by(self._stores.records.receipts([id]).get(id, ())):
             self._stop(first)
         elif awaits_second_try(generations[-1]) and (second := self._ledger.second_tries.get(id)):
-            # The time with the first provider does not count as time for retries.
+            # The time spent with the first provider must not use up the time allowed for retries.
             now = site_now()
             waited = max(0, int((now - second.first_queued).total_seconds()))
             self._publisher.publish(*encode_for_queue(second.evolve(deferred=waited), now=now))
@@ -86,9 +96,9 @@ class SecondTryRelay:
         self._metrics.second_tries.labels(*labels).inc()
 
     def remember_receipts(self, receipts: Iterable[DeliveryReceipt]) -> None:
-        """Remembers the copies that these receipts make needless, for ``tidy`` to delete.
+        """Remembers which copies these receipts make unnecessary, for ``tidy`` to delete.
 
-        That need not survive a restart, because a copy lapses within minutes.
+        The list need not survive a restart, because a copy expires within minutes anyway.
         """
         self._needless.extend(
             each.id
@@ -101,9 +111,9 @@ class SecondTryRelay:
         return bool(self._needless) or poll.archive.awaits_second_tries
 
     def tidy(self) -> None:
-        """Deletes needless copies, and ends the wait of a page of records that get no second try.
+        """Deletes unnecessary copies, and finalizes a page of records that will get no second try.
 
-        Their copies have lapsed or were deleted, or their second tries have ended unsent.
+        A record gets none if its copy has expired or was deleted, or its second try ended unsent.
         """
         needless = [self._needless.popleft() for _ in range(len(self._needless))]
         with suppress(ShardUnavailable):
@@ -115,7 +125,8 @@ class SecondTryRelay:
                 self._end_waits(records)
 
     def _end_waits(self, records: Sequence[NotificationRecord]) -> None:
-        # In this order, because a claim deletes the copy and begins the next generation at once.
+        # Check the copies before the generations: a worker that takes up a second try deletes the
+        # copy and begins the next generation in one step, so the opposite order could miss both.
         ids = {each.id for each in records}
         ids -= self._ledger.second_tries.existing(ids)
         ids -= {id for id, each in self._ledger.records(ids).items() if each.generation != FIRST}

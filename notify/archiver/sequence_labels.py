@@ -1,4 +1,9 @@
-"""Finds the labels for the callback that reports a sequence's ending. Only its steps have them."""
+"""Adds the application's labels to the webhook that reports the end of a sequence.
+
+A sequence is a series of timed notifications (steps), such as reminders. Its labels, the key-value
+pairs that the application attached, are stored only with its steps. So before the archiver
+publishes the webhook, it looks for a step: first in the SQL archive, and then in Redis.
+"""
 
 import time
 from collections.abc import Mapping
@@ -13,18 +18,23 @@ from notify.errors import LedgerUnavailable
 from notify.stores import Stores
 from notify.stores.archive.records import RecordFilter
 
-# After a failure, Redis is not asked for so many seconds, or each callback would wait for it.
+# Seconds for which Redis is skipped after a failure, so that not every webhook waits for it.
 _REDIS_PAUSE: Final = 10.0
 
 
 class SequenceLabels:
-    """For one thread. It raises ``StoreUnavailable``, but does without Redis if that is down."""
+    """Looks up the labels of sequences. Not thread-safe.
+
+    Raises ``StoreUnavailable`` if the archive is down. If only Redis is down, the webhook goes
+    without the labels that the archive lacks.
+    """
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
         self._ask_redis_at = 0.0
 
     def add_to(self, webhook: Notification) -> Notification:
+        """Returns the webhook with the labels of the sequence that it reports, if any are found."""
         id, start = reported_sequence(webhook)
         labels = self._archived(id, start)
         if labels is None and time.monotonic() >= self._ask_redis_at:
@@ -39,7 +49,7 @@ class SequenceLabels:
         return next((each.labels for each in self._stores.records.find(wanted).records), None)
 
     def _in_redis(self, id: str, start: datetime) -> Mapping[str, str] | None:
-        """Reads the note of a step that is still queued, or else the records that wait in Redis."""
+        """Returns the labels of a step that is still queued, or whose record waits in Redis."""
         stores = self._stores
         if (plan := stores.sequences.get(id)) and plan.started_at == start:
             for note in stores.admissions.notes(map(plan.step_id, plan.steps)).values():

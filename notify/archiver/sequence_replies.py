@@ -1,4 +1,11 @@
-"""Ends the sequences that replies answer. ``core.workflows.sequence_replies`` decides which."""
+"""Ends a sequence of notifications when its recipient answers it by text message.
+
+A sequence is a series of timed notifications (steps), such as reminders or an escalation, that
+stops once somebody acknowledges or declines it. The archiver process calls this module for each
+incoming reply. It loads the messages that were sent to the reply's number, and the plans (stored
+times and endings) of their sequences. ``core.workflows.sequence_replies`` then decides which step,
+if any, the reply answers.
+"""
 
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -32,19 +39,21 @@ from notify.templates.directory import is_marked_secret
 log = logging.getLogger(__name__)
 
 EndSequence: TypeAlias = Callable[[AnsweredStep, str, Stores], None]
-"""Ends a sequence by the reply with this hash. Raises ``SequenceCancelled``."""
+"""Ends the answered step's sequence, given a hash of the reply. Raises ``SequenceCancelled``."""
 
-# So many of the latest messages to a number are read on each channel.
+# How many of the latest messages to a number are read on each channel.
 _SEARCHED: Final = 1000
 
 
 def answer_sequences(replies: Sequence[ReplyText], stores: Stores, end: EndSequence) -> None:
-    """Applies replies that have no callback. Raises ``StoreUnavailable``, so that they stay queued.
+    """Ends the sequences that these replies answer, for replies that no application receives.
 
-    It does without Redis for a number that has got no step.
+    Raises ``StoreUnavailable``, so that the replies stay queued. A reply from a number that was
+    never sent a step is handled even while Redis is down.
     """
     try:
-        with suppress(LedgerUnavailable):  # The latest SMS's record may still wait there.
+        # Archive the records that wait in Redis, since the latest SMS may be among them.
+        with suppress(LedgerUnavailable):
             move_waiting(stores.stream, stores.database)
         for each in filter(None, (with_tenant(stores, reply) for reply in replies)):
             answer_sequence(each, stores, end)
@@ -53,7 +62,11 @@ def answer_sequences(replies: Sequence[ReplyText], stores: Stores, end: EndSeque
 
 
 def answer_sequence(reply: ReplyText, stores: Stores, end: EndSequence) -> None:
-    """Must precede the reply's callback, and may be repeated. Raises ``Unavailable``."""
+    """Ends the sequence that the reply answers, if there is one. Safe to repeat.
+
+    Call this before the reply is forwarded to the application, because a reply that has been
+    forwarded counts as a duplicate. Raises ``Unavailable``.
+    """
     if not may_end_a_sequence(reply):
         return
     messages, is_complete = _messages_before(reply, stores)
@@ -65,7 +78,9 @@ def answer_sequence(reply: ReplyText, stores: Stores, end: EndSequence) -> None:
         return record.priority == "urgent" or is_marked(record.template)
 
     if len(plans := _read_plans(ids, stores)) < len(ids):
-        require_all_erasures(stores)  # A Redis that lacks them may lack the plans too.
+        # A plan may be missing because Redis has lost data. This raises if Redis lacks erasures
+        # that the archive has, which is a sign of such a loss.
+        require_all_erasures(stores)
         plans = _read_plans(ids, stores)
     answered = answered_step(reply, messages, plans, is_secret=is_secret, is_complete=is_complete)
     if answered is None or (answered.plan.acknowledged and not answered.declines):
@@ -83,7 +98,9 @@ def answer_sequence(reply: ReplyText, stores: Stores, end: EndSequence) -> None:
 
 
 def _messages_before(reply: ReplyText, stores: Stores) -> tuple[list[SentMessage], bool]:
-    """Returns the number's messages, the latest first, and whether these are all."""
+    """Returns the messages that the reply may answer, latest first, and whether the list is
+    whole.
+    """
     pages = [
         stores.records.find(RecordFilter(recipient_key=key, channel=channel, limit=_SEARCHED))
         for channel in {reply.channel, *stores.settings.channels.keys() & PHONE_CHANNELS}
@@ -106,7 +123,10 @@ def _read_plans(ids: Collection[str], stores: Stores) -> dict[str, SequencePlan]
 
 
 def _is_repeat(reply: ReplyText, plans: Iterable[SequencePlan], stores: Stores) -> bool:
-    """Whether this is a vendor's repeat. That may have a later time, and follow a newer step."""
+    """Whether the reply has been handled before, and the vendor has only reported it again.
+
+    A duplicate may have a later time, and would then seem to answer a newer step.
+    """
     endings = (each for plan in plans for each in (plan.acknowledged, plan.cancelled) if each)
     if any(each.reply == _short_identity(reply) for each in endings):
         return True

@@ -1,4 +1,10 @@
-"""Lets an archiver wait, work or stop, as ``ownership`` decides, and renews its sign of life."""
+"""Makes sure that an archiver process works only while its archive is the site's.
+
+A site's Redis belongs to exactly one archive (SQL database). An archiver that is configured with
+another one would split the site's data between the two. This module gathers what Redis and the
+archive know, asks ``ownership`` for a verdict, and lets the archiver start, wait or stop. It also
+renews the archiver's note in Redis, a sign of life by which other archivers detect a conflict.
+"""
 
 import logging
 import threading
@@ -33,9 +39,10 @@ _LOOK_EVERY: Final = 1.0
 
 
 class ArchiverStanding:
-    """One archiver's right to work.
+    """Checks, at the start and then periodically, whether one archiver may work.
 
-    That it has waited is stored in its archive, to survive its restart and a loss of Redis.
+    An archiver that has to wait stores the conflict in its own archive, so that neither a restart
+    nor a loss of Redis's data lets it begin.
     """
 
     def __init__(
@@ -62,13 +69,16 @@ class ArchiverStanding:
         return True
 
     def look(self) -> AdmissionVerdict:
-        """Asks for admission. While a store is unavailable, the last verdict stands."""
+        """Checks once whether the archiver may start.
+
+        While a store is unavailable, the last verdict stands.
+        """
         with suppress(Unavailable), self._admitting:
             self._verdict = self._admit()
         return self._verdict
 
     def check(self) -> AdmissionVerdict:
-        """Says whether an archiver that works may go on. Raises ``Unavailable``."""
+        """Returns whether a working archiver may go on, as a verdict. Raises ``Unavailable``."""
         with self._admitting:
             if self._working is None:
                 return self._admit()
@@ -80,7 +90,9 @@ class ArchiverStanding:
         return OtherArchive(rivals=tuple(owners)) if owners else MayWork()
 
     def require(self) -> None:
-        """Raises ``Unavailable`` unless this archiver may adopt Redis."""
+        """Raises ``Unavailable`` unless this archiver may treat Redis as belonging to its
+        archive.
+        """
         if not isinstance(verdict := self.check(), MayWork):
             raise StoreUnavailable(verdict.reason)
 
@@ -90,14 +102,18 @@ class ArchiverStanding:
             self.require()
 
     def renew(self) -> None:
-        """Shows that the archiver lives, and its archive's health, also while that is down."""
+        """Renews the archiver's note in Redis, with the archive's health, even if that is down."""
         if own := self._working:
             note = replace(own, problem=self.health.problem, is_restored=self.health.is_restored)
             with suppress(Unavailable):
                 self._stores.archivers.renew(note)
 
     def jobs(self, stop: threading.Event) -> dict[str, Job]:
-        """If Redis passes to another archive, these end the process, which waits at its restart."""
+        """Returns the jobs that renew the note and repeat the check.
+
+        If Redis passes to another archive, the check ends the process, which then waits after its
+        restart.
+        """
 
         def checking(on_alive: Callable[[], None]) -> None:
             verdict: AdmissionVerdict = MayWork()
@@ -119,7 +135,9 @@ class ArchiverStanding:
             self._stores.archivers.forget(self._process)
 
     def _follow_database(self) -> None:
-        """PostgreSQL's URL can lead to another server without a restart of this process."""
+        """Updates the archive's location, since a PostgreSQL URL can come to lead to a new
+        server.
+        """
         if (own := self._working) and self._stores.database.dialect == "postgresql":
             self._working = replace(own, location=self._location())
 

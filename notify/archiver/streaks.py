@@ -1,10 +1,17 @@
-"""Tells the providers' streaks what the receipts say, so that workers can prefer what arrives.
+"""Turns delivery receipts into successes and failures of providers, for use in failover.
 
-The job follows the records' changes, because a receipt may be matched long after it came. A minute
-later it reads the same changes again, and finds the records that no receipt has changed since.
+A provider may accept messages and then not deliver them. Only its receipts (its later reports on
+each message) show that. This job of the archiver reports the results to Redis, which tracks each
+provider's streaks of consecutive failures, so that workers can prefer a provider whose messages
+arrive. Results are kept by route (a sender and a destination country or domain).
 
-Only these positions are in memory: a report may be repeated, and the next messages replace one that
-is missed. Redis knows which routes report deliveries.
+The job reads the archive's records in the order of their changes, because a receipt may be matched
+to its record long after it came. A minute later it reviews the same range, to find the records that
+no receipt has changed since. On a route that does not report deliveries, a phone message is then
+assumed to have arrived.
+
+The job keeps only its reading positions in memory. Losing them is harmless: a result may be
+reported twice, and later messages make up for a missed one.
 """
 
 from collections import defaultdict, deque
@@ -32,7 +39,7 @@ _MINUTE: Final = round(RECEIPT_WITHIN * 1e6)
 
 
 class _Review(NamedTuple):
-    """So many ``changes`` that are read again when they are ``due``."""
+    """A range to read again at the time ``due``: the ``changes`` changes that follow ``after``."""
 
     due: int
     after: int
@@ -40,7 +47,7 @@ class _Review(NamedTuple):
 
 
 class ReceiptResults:
-    """Reports the records that receipts have settled, and those whose receipts are missing."""
+    """Reports which messages were delivered or undelivered, and which lack their receipts."""
 
     def __init__(self, archive: Database, limits: Limits) -> None:
         self._archive = archive
@@ -49,7 +56,10 @@ class ReceiptResults:
         self._reviews: deque[_Review] = deque()
 
     def has_work(self, poll: Poll) -> bool:
-        """May run beside ``step``. Without any receipt, it skips the changes that it has seen."""
+        """Whether there are changes to read or to review. May run concurrently with ``step``.
+
+        While the archive has no receipts at all, this skips the changes up to the latest.
+        """
         last = poll.archive.meta.get(LAST_RECORD, 0)
         if not poll.archive.has_receipts:
             self._cursor = last
@@ -78,7 +88,8 @@ class ReceiptResults:
         waiting = [e.id for e in records if is_review and e.state == State.SENT and _is_urgent(e)]
         heard_of = with_interim_receipts(self._archive, waiting)
         failed = [each.id for each in records if each.state == State.UNDELIVERED]
-        # A provider that stops fraud works. Leaving it would hand the attack to the standby.
+        # Do not count messages that the provider blocked on purpose, as for fraud. Such a provider
+        # works, and failing over would only hand the attack to the standby provider.
         unwanted = with_unwanted_receipts(self._archive, failed)
         for each in (each for each in records if (each.id, each.generation) not in unwanted):
             if each.state == (State.DELIVERED if is_review else State.SENT):
@@ -97,17 +108,20 @@ class ReceiptResults:
                     result = _judge_silence(each, reports_deliveries, now, has_interim=has_interim)
             if isinstance(result, Success):
                 results[account].succeed(route, result, of_receipts=True)
-            elif result and each.generation == 1:  # A later one has failed before.
+            # Count only a message's first send, since a later one has failed before.
+            elif result and each.generation == 1:
                 results[account].fail(_failure(each, result, route))
         for account, own in results.items():
             self._limits.add_results(account, own)
 
 
 def _judge_receipt(record: Any, reports_deliveries: bool, *, is_review: bool) -> FailureKind | None:
-    """Returns what an undelivered record counts as in this reading.
+    """Returns the kind of failure that an undelivered record counts as now, or None.
 
-    Where deliveries are assumed, a failure is as late as they are, unless it blames us. Otherwise
-    the few failures in a campaign's first minute would be a streak.
+    On a route that reports no deliveries, successes are assumed only at the review, a minute late.
+    Ordinary failures there are counted at the review too, or the few failures in a campaign's first
+    minute would look like a streak. A failure that blames our vendor account or sender is counted
+    at once.
     """
     evidence = evidence_of_receipt(record.reason, urgent=_is_urgent(record))
     is_assumed = has_phone_numbers(record.channel) and not reports_deliveries
@@ -118,9 +132,10 @@ def _judge_receipt(record: Any, reports_deliveries: bool, *, is_review: bool) ->
 def _judge_silence(
     record: Any, reports_deliveries: bool, now: int, *, has_interim: bool
 ) -> Success | FailureKind | None:
-    """Returns what a record counts as that has had no final receipt for a minute.
+    """Returns what a message counts as after a minute without a final receipt, or None.
 
-    Only an interim receipt proves that the provider's receipts could reach Notify at that time.
+    A missing receipt is a failure only for an urgent message that has had an interim receipt,
+    because only that proves that the provider's receipts could reach Notify at the time.
     """
     if reports_deliveries:
         return FailureKind.MISSING if has_interim and _is_urgent(record) else None

@@ -1,4 +1,9 @@
-"""The archiver's job that counts usage, and notes the days on which it is incomplete."""
+"""The archiver's job that adds sent messages to the daily usage totals.
+
+The job reads the records of notifications in the SQL archive in the order of their changes, and
+counts each sent message once. It also records the days whose totals may be incomplete, for example
+because Redis dropped records before they were archived.
+"""
 
 import math
 import time
@@ -15,13 +20,13 @@ from notify.stores.archive.records.usage import count_usage, has_uncounted
 from notify.stores.archive.records.usage_gaps import record_gaps
 from notify.stores.key_uses import KeyUses
 
-# Changes gather for so many seconds, so that steady traffic pays for few commits.
+# Seconds between counts, so that steady traffic causes few commits.
 _INTERVAL: Final = 10.0
 _GAP_INTERVAL: Final = 60.0
 
 
 class UsageCounter:
-    """Several may run at once. Methods raise ``Unavailable``."""
+    """Updates the usage totals. Several counters may run at once. Methods raise ``Unavailable``."""
 
     def __init__(self, stores: Stores, clock: Callable[[], float] = time.monotonic) -> None:
         self._stores = stores
@@ -30,15 +35,17 @@ class UsageCounter:
         self._gaps_due = -math.inf
 
     def step(self) -> bool:
-        """Counts a page of changes, and returns whether more remain."""
+        """Counts a page of changed records, and returns whether more remain."""
         stores = self._stores
-        if self._clock() >= self._gaps_due:  # first, because counting hides that it had stopped
+        # Look for gaps first, because counting would hide that counting had stopped for a while.
+        if self._clock() >= self._gaps_due:
             keep_sent = stores.settings.archive.keep_sent
             record_gaps(stores.database, datetime.now(UTC), keep_sent, stores.stream.dropped())
             self._gaps_due = self._clock() + _GAP_INTERVAL
         if not has_uncounted(meta := read_meta(stores.database)):
             return False
-        # Only the API follows the keys' file, and other containers may not have it.
+        # Add the names of API keys that Redis has seen in use. Only the API reloads the file of
+        # keys, and the archiver's container may not have that file at all.
         names = self._key_uses.names().union(key.name for key in stores.settings.api_keys.values())
         return count_usage(stores.database, names, meta[LAST_RECORD])
 

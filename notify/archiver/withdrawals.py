@@ -1,8 +1,12 @@
-"""Deletes the inbox items of a withdrawn run, digest or broadcast.
+"""Deletes in-app inbox items when the application withdraws the notification that made them.
 
-The request notes the withdrawal in Redis, and deletes the first pages. The archiver then makes the
-whole pass, so that neither a crash nor a record that was not archived yet leaves an item behind.
-Functions raise ``Unavailable``.
+An application can withdraw a run (one workflow sent to one person), a broadcast (a run for each of
+many people), or a digest (several runs combined into one message). A digest's item is also deleted
+once no run remains in it.
+
+The request records the withdrawal in Redis, and deletes the first pages of items. The archiver
+process then repeats the whole pass, so that neither a crash nor a record that had not yet reached
+the SQL archive leaves an item behind. Functions raise ``Unavailable``.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -23,7 +27,10 @@ PAGE: Final = 250
 
 
 class Withdrawals:
-    """The archiver's job. Several may run at once, and each step can be repeated."""
+    """The archiver's job that completes withdrawals.
+
+    Several may run at once, and each step is safe to repeat.
+    """
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
@@ -48,7 +55,7 @@ class Withdrawals:
 
 
 def withdraw_pages(id: str, stores: Stores, *, dry_run: bool = False) -> Iterator[int]:
-    """Deletes the items of a notification's descendants, and yields their number for each page."""
+    """Deletes the inbox items that came from this id, and yields their number for each page."""
     yield _withdraw_from_runs([id], stores, dry_run)
     for items in broadcast_items(id, stores):
         yield len(items) if dry_run else delete_items(items, stores)
@@ -58,7 +65,7 @@ def withdraw_pages(id: str, stores: Stores, *, dry_run: bool = False) -> Iterato
 
 
 def broadcast_items(id: str, stores: Stores) -> Iterator[list[ItemKey]]:
-    """Yields pages of the stored items of a broadcast's runs. It needs none of their records."""
+    """Yields pages of the stored inbox items of a broadcast, without needing its runs' records."""
     after = ""
     while page := stores.inbox.with_prefix(run_id(id, ""), after=after, limit=PAGE):
         found = [each for each in page if possible_broadcast(each.run, each.person_key) == id]
@@ -79,7 +86,7 @@ def digest_pages(id: str, stores: Stores) -> Iterator[list[str]]:
 
 
 def with_inbox_item(runs: Collection[str], stores: Stores) -> list[str]:
-    """Returns those of the runs or digests whose item is stored, or may be on its way."""
+    """Returns the runs or digests whose inbox item is stored, or may be on its way."""
     ids = {message_id(each, INBOX_CHANNEL): each for each in runs}
     claimed = stores.ledger.records(ids)
     stored = {each.id for each in stores.inbox.with_ids(ids) if each.run == ids[each.id]}
@@ -91,6 +98,9 @@ def with_inbox_item(runs: Collection[str], stores: Stores) -> list[str]:
 
 
 def delete_items(items: Sequence[ItemKey], stores: Stores) -> int:
+    """Deletes the items, announces the change to their owners' inboxes, and returns their
+    number.
+    """
     if items:
         stores.inbox.remove_keys(items)
         stores.inbox_changes.announce({each.person_key for each in items})
@@ -124,7 +134,11 @@ def _withdraw_from_runs(runs: Collection[str], stores: Stores, dry_run: bool) ->
 
 
 def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
-    """Whether no item remains. A withdrawal is remembered for longer than its cancellation."""
+    """Whether withdrawing the id ``withdrawn`` leaves no run in the digest.
+
+    Every other run must have been cancelled or withdrawn. Both are checked, because a withdrawal is
+    remembered for longer than the cancellation that comes with it.
+    """
 
     def family(item: Candidate) -> list[str]:
         return [item.accepted.id, *ancestor_ids(item.accepted.id, item.accepted.labels)]
@@ -132,7 +146,7 @@ def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
     items = items_in(digest, stores)
     others = [each for each in items if withdrawn not in family(each)]
     times = stores.inbox_deletions.withdrawn_at({id for each in others for id in family(each)})
-    # A cancellation that follows the withdrawal deletes nothing, however late this pass is.
+    # Only cancellations up to the time of the withdrawal count, however late this pass runs.
     at = stores.inbox_deletions.withdrawn_at([withdrawn]).get(withdrawn)
     return len(others) < len(items) and all(
         (cancellation and (at is None or cancellation.before <= at))
@@ -142,7 +156,7 @@ def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
 
 
 def unrelated_ids(ancestor: str, ids: Collection[str], stores: Stores) -> set[str]:
-    """Those of the derived ids that are known to belong to another family."""
+    """Returns the ids that look derived from ``ancestor``, but are known to have another origin."""
     archived = latest_labels(stores.database, ids)
     found = {id for id, labels in archived.items() if ancestor not in ancestor_ids(id, labels)}
     return found | stores.ledger.unrelated(ancestor, {*ids} - archived.keys())

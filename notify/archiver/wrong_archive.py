@@ -1,4 +1,11 @@
-"""Keeps commands from using an archive that is not the site's. Functions raise ``Unavailable``."""
+"""Keeps commands from using an archive (SQL database) that is not the site's.
+
+A site's Redis belongs to exactly one archive. A command that runs with another one, such as a
+second host's own SQLite file, could move the site's data into the wrong database. Commands that
+restore, move or erase data therefore call these checks first. The checks rely on the notes that
+running archiver processes keep renewing in Redis, each of which names an archive. Functions raise
+``Unavailable``.
+"""
 
 import time
 from collections.abc import Mapping
@@ -16,10 +23,11 @@ _PAUSE: Final = 0.2
 
 
 def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> list[ArchiverNote]:
-    """The archivers that work with another archive, or with one of this archive's ``copies``.
+    """Returns the running archivers that use another archive.
 
-    A killed archiver leaves its note behind, and so does a snapshot. This therefore waits some
-    seconds, until a note is renewed or expires.
+    With ``copies``, archivers that use a copy of this archive count too. A killed archiver leaves
+    its note behind, and a snapshot of Redis contains old notes. This function therefore waits some
+    seconds, until each note is renewed or expires.
     """
     identity, first = identity_of(meta), stores.archivers.read()
     if not any(copies or each.identity != identity for each in first.notes):
@@ -34,7 +42,10 @@ def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> lis
 
 
 def find_conflict(stores: Stores, meta: Mapping[str, int], *, copies: bool = False) -> str:
-    """Says why the archive with these rows of ``meta`` is not the site's, or returns ""."""
+    """Returns why this archive is not the site's, or "" if there is no conflict.
+
+    ``meta`` holds the rows of the archive's ``meta`` table.
+    """
     has_waited = WAITED_FOR in meta and stores.archivers.read().needs_recover(
         meta, archive_location(stores.settings.archive.url)
     )
@@ -43,18 +54,26 @@ def find_conflict(stores: Stores, meta: Mapping[str, int], *, copies: bool = Fal
 
 
 def require_site_archive(stores: Stores, *, copies: bool = False) -> None:
-    """Call this before anything that adopts Redis, or moves its data to the archive."""
+    """Raises ``StoreUnavailable`` if the configured archive is not the site's.
+
+    Call this before anything that binds Redis to the archive, or moves Redis's data there.
+    """
     if conflict := find_conflict(stores, read_meta(stores.database), copies=copies):
         raise StoreUnavailable(conflict)
 
 
 def require_no_rival(stores: Stores) -> None:
-    """The same for ``notify recover``, which may choose an archive whose archiver has waited."""
+    """Raises ``StoreUnavailable`` if a running archiver uses another archive, or a copy of this
+    one.
+
+    This is the check for ``notify recover``. It ignores past conflicts, because that command is how
+    an operator makes such an archive the site's.
+    """
     if rivals := live_rivals(stores, read_meta(stores.database), copies=True):
         raise StoreUnavailable(OtherArchive(rivals=tuple(rivals)).reason)
 
 
 def end_waiting(stores: Stores) -> None:
-    """Lets the archivers of this archive start."""
+    """Clears this archive's stored conflict, so that its waiting archivers can start."""
     stores.archivers.record_location(archive_location(stores.settings.archive.url))
     delete_meta(stores.database, WAITED_FOR)

@@ -1,7 +1,10 @@
-"""Runs: how a workflow that is sent to a person becomes messages on the other channels.
+"""Carries out workflows: turns a notification for a person into messages on email, SMS and so on.
+
+A workflow is the part of a template that lists the channels to try, in steps. One workflow sent to
+one person is called a run. Workers use this package for each run that they take from a queue.
 
 ``router`` evaluates a run: it reads the person and the run's progress, asks ``routing`` what to do,
-and publishes what ``messages`` renders. ``rendering`` chooses among the versions that ``workflows``
-keeps. ``digests`` collects several runs into one.
-``checks`` finds workflows that cannot work on a site.
+and publishes what ``messages`` renders. ``rendering`` chooses among the template versions that
+``workflows`` keeps. ``digests`` combines several runs into one, and ``fan_out`` publishes a run for
+each recipient of a broadcast. ``checks`` finds workflows that cannot work on a site.
 """

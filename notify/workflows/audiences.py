@@ -1,4 +1,11 @@
-"""A broadcast's audience: the subscribers of topics, and the people listed by id."""
+"""Lists the people to whom a broadcast goes, a page at a time.
+
+A broadcast sends one workflow to many people: the subscribers of some topics, plus people listed by
+id, minus those it excludes. This module merges these sources in the order of the people's keys
+(hashes of their ids), so that one key serves as the cursor. For each person it provides a function
+that builds their run, the notification that sends the workflow to that one person. ``fan_out``
+publishes these runs.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -13,7 +20,7 @@ from notify.core.workflows.broadcasts import BroadcastOrigin
 from notify.stores.directory.topics import TopicStore
 from notify.workflows.fan_out import AudienceMember, AudiencePage
 
-# So many more of each topic are read than its share of a page, which chance makes uneven.
+# Extra subscribers to read per topic, because hashes are not spread exactly evenly.
 _MARGIN: Final = 10
 
 
@@ -36,10 +43,16 @@ class PeopleAudience:
 
     @property
     def size(self) -> int:
+        """An upper bound of the number of people: somebody in two topics counts twice."""
         return sum(self._sizes.values()) + len(self._listed)
 
     def page(self, after: str, limit: int, due: datetime) -> AudiencePage:
-        # Hashes are spread evenly, so these shares reach about equally far.
+        """Returns up to ``limit`` members whose keys follow ``after``.
+
+        Subscriptions made after ``due``, the time at which the broadcast was due, do not count.
+        """
+        # Read from each topic in proportion to its size. Hashes are spread evenly, so each list
+        # then ends at about the same key.
         total = self.size
         limits = {topic: limit * n // total + _MARGIN for topic, n in self._sizes.items() if n}
         found = self._store.subscribers(limits, after)
@@ -50,7 +63,8 @@ class PeopleAudience:
                 ids[key] = subscription.id
                 topics[key].append(subscription.topic)
 
-        # Beyond the end of a list that was cut short, somebody may be missing.
+        # End the page where the first truncated list ends, since subscribers of that topic may be
+        # missing beyond that key.
         ends = [max(each) for each, n in zip(found, limits.values(), strict=True) if len(each) == n]
         keys = sorted(ids)
         ends += keys[limit - 1 : limit] if len(keys) > limit else []
@@ -65,9 +79,10 @@ class PeopleAudience:
         return AudiencePage(members, end)
 
     def former_members(self, people: Mapping[str, Person]) -> list[AudienceMember]:
-        """Returns people, given by their keys, who were members and may have left since.
+        """Returns members for people who were in the audience earlier, to rebuild their lost runs.
 
-        Their runs check the subscriptions. Somebody whose id was erased is left out.
+        ``people`` maps keys to people. They may have unsubscribed since, which each run checks for
+        itself. Somebody whose id was erased is left out.
         """
         listed, members = {person_key(id): id for id in self._listed}, []
         for key, person in people.items():

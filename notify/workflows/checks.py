@@ -1,4 +1,13 @@
-"""Finds workflows that cannot work with a site's channels, categories, receipts and links."""
+"""Checks at configuration time that each workflow can work with the rest of the site's settings.
+
+A workflow is the part of a template that says on which channels to notify a person, in which order,
+and how long to wait between steps. It cannot work if, for example, it names a channel or category
+that is not configured, or takes longer than Notify keeps trying. The commands that check the
+configuration, such as ``notify doctor`` and ``notify up``, report these problems.
+
+Workflows run on the special channel ``person``. A site that has not enabled it may have a prepared
+file for it in ``channels/optional``.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
@@ -23,17 +32,18 @@ from notify.templates.workflow import DigestRule, Workflow
 
 _MONDAY: Final = datetime(2024, 1, 1, tzinfo=UTC)
 _START_EVERY: Final = timedelta(minutes=15)
-# Covers the starts between those that are tried, and a change of the clocks.
+# Added to the longest duration found, to cover the start times between the sampled ones, and a
+# change to or from daylight saving time.
 _MARGIN: Final = _START_EVERY + timedelta(hours=1)
 _FIRINGS: Final = 2000
 
 
 def check_workflows(settings: Settings, templates: Templates | None = None) -> list[str]:
-    """Returns the problems of all workflows, each with its file.
+    """Returns the problems of all workflows, each with the path of its file.
 
-    While the channel ``person`` is optional, only an unknown category is one: the rest can be set
-    up together with that channel.
-    Invalid templates are passed over, because ``check_templates`` reports them.
+    While the channel ``person`` is not enabled, only an unknown category counts as a problem,
+    because the rest can be set up together with that channel. Invalid templates are skipped,
+    because ``check_templates`` reports them.
     """
     if settings.application.channels:
         return []
@@ -49,10 +59,10 @@ def check_workflows(settings: Settings, templates: Templates | None = None) -> l
 
 
 def workflow_warnings(settings: Settings, templates: Templates | None = None) -> list[str]:
-    """Returns the workflows that wait for receipts which cannot arrive.
+    """Returns a warning for each step that waits for delivery receipts which cannot arrive.
 
-    On a site without people, it returns those that could not work once it has them.
-    ``notify up`` switches that channel on, with the file in ``channels/optional``.
+    If the channel ``person`` is not enabled, it instead returns the problems that workflows would
+    have once it is. ``notify up`` enables that channel with the file in ``channels/optional``.
     """
     if PERSON in settings.channels:
         if settings.application.channels:
@@ -96,6 +106,7 @@ def _problems_of_each(
 
 
 def workflow_problems(workflow: Workflow, settings: Settings) -> Iterator[str]:
+    """Yields one workflow's problems with the site's categories, channels and time limits."""
     category = settings.categories.get(workflow.category)
     if category is None:
         yield from _unknown_category(workflow, settings)
@@ -162,15 +173,20 @@ def _missing_for_receipts(channel: str, category: str, settings: Settings) -> st
 
 
 def longest_run(workflow: Workflow) -> float:
-    """How many seconds a run can take at most, with the workflow's own quiet hours."""
+    """Returns the most seconds that the workflow can take for one person.
+
+    That includes the steps' waits, the workflow's own quiet hours, and the time for which a digest
+    collects notifications.
+    """
     waits = tuple(timedelta(seconds=step.wait or 0) for step in workflow.steps)
     longest = _longest_steps(waits, workflow.quiet) if workflow.quiet else sum(waits, timedelta())
     return longest.total_seconds() + max(map(_longest_collection, workflow.digests), default=0.0)
 
 
-# A site's workflows share a few waits and quiet hours.
+# Cached, because a site's workflows share a few combinations of waits and quiet hours.
 @lru_cache(maxsize=256)
 def _longest_steps(waits: tuple[timedelta, ...], spans: tuple[str, ...]) -> timedelta:
+    """Returns the longest time that the steps take, by trying start times throughout a week."""
     longest = timedelta()
     for number in range(timedelta(weeks=1) // _START_EVERY):
         start = now = _MONDAY + number * _START_EVERY
@@ -187,7 +203,7 @@ def _longest_collection(rule: DigestRule) -> float:
 
 @lru_cache(maxsize=256)
 def _largest_gap(expression: str) -> timedelta:
-    """The longest time between two firings."""
+    """Returns the longest time between two firings of a cron expression."""
     firings = [cron.next_after(expression, _MONDAY, UTC) or _MONDAY]
     gap = timedelta()
     while len(firings) < _FIRINGS and (after := cron.next_after(expression, firings[-1], UTC)):

@@ -1,4 +1,9 @@
-"""The values and steps that broadcasts, events and repeats share for publishing their children.
+"""Shared values and helpers for notifications that publish other notifications.
+
+Some notifications are parents: a broadcast publishes a child for each person in its audience, and
+an event a child for each webhook endpoint. This is called a fan-out. A parent that is submitted
+again also republishes those of its children that were lost. The code for all three cases uses this
+module to publish the children and to write the parent's history.
 
 Every worker loads this module, so it must not import the templates.
 """
@@ -20,7 +25,10 @@ from notify.stores.ledger import HistoryEntry, LedgerEntry
 
 
 class Copy(NamedTuple):
-    """A notification to publish again after a loss, with the ledger's record for the same id."""
+    """A lost notification to publish again, with the state that Redis has for its id.
+
+    ``moved`` says whether it goes to the bulk queue although its priority is normal.
+    """
 
     notification: Notification
     record: LedgerEntry
@@ -31,8 +39,9 @@ class Copy(NamedTuple):
 class Continuing:
     """The outcome of a fan-out that has more pages to publish.
 
-    The parent goes on as ``notification``: after a ``pause`` of so many seconds in its worker, or
-    through the shortest delay queue if ``slowly``. It follows its members if they were ``moved``.
+    The parent is queued again as ``notification``. Before that it waits ``pause`` seconds in its
+    worker, or goes through the shortest delay queue if ``slowly`` is set. If its children were
+    ``moved`` to the bulk queues, the parent goes there too.
     """
 
     notification: Notification
@@ -53,8 +62,8 @@ def publish_all(publisher: Publisher, messages: Iterator[Outgoing]) -> None:
 
 
 def member_message(parent: Envelope, member: Notification, now: datetime) -> tuple[str, Message]:
-    """Returns the exchange and the message that take a member's notification to its queue."""
-    # With the parent's time, whatever has cancelled the parent covers the member too.
+    """Returns the exchange and the AMQP message with which to publish a parent's child."""
+    # The child gets the parent's queueing time, so that a cancellation of the parent covers it too.
     envelope = Envelope(
         notification=member,
         first_queued=parent.first_queued,
@@ -67,7 +76,10 @@ def member_message(parent: Envelope, member: Notification, now: datetime) -> tup
 def summary_event(
     parent: Envelope, progress: FanOutProgress, detail: str, now: datetime
 ) -> HistoryEntry:
-    """The last entry of a parent's history. Its code has the counts."""
+    """Returns the last entry of a parent's history.
+
+    The entry's code has the numbers of children published, members excluded, and members in all.
+    """
     counts = f"{progress.published},{progress.excluded},{progress.audience}"
     return event_entry(HistoryEvent(HistoryKind.BROADCAST, detail, counts), parent, now)
 

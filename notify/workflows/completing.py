@@ -1,8 +1,15 @@
-"""Rebuilds the lost children of a run, a digest or a broadcast from a repeat of their parent.
+"""Rebuilds notifications that RabbitMQ has lost, when the request that made them is sent again.
 
-The repeat has no claim, and its parent's record stays as it is. Each child's own claim lets one
-copy through, and its verdict applies whatever has happened since the first acceptance. A child
-that has lost only descendants gets a copy too, which completes its family in turn.
+One request can become a family of notifications. A broadcast has a run (one workflow sent to one
+person) for each recipient, a run has messages, and a digest (several runs combined) has messages
+too. Redis knows which of them were lost, but does not have their content. When the application
+repeats the parent's request, a worker uses this module to build copies of the lost children from
+that repeat.
+
+The repeat takes no claim (the lock that a worker takes on an id), and the parent's stored state
+stays as it is. Each copy is claimed and checked like any notification, so only one is sent, and
+whatever has happened since the first request still applies. A child that has lost only its own
+descendants gets a copy too, which rebuilds those in turn.
 """
 
 import logging
@@ -60,6 +67,7 @@ class Completion:
         return [*self._messages(repeat, parent), *self._digest(repeat.notification)]
 
     def _wanting_a_copy(self, ids: Sequence[str]) -> dict[str, LedgerEntry]:
+        """Returns the entries of the ids that are lost themselves, or have lost descendants."""
         incomplete, records = self._ledger.incomplete(ids), self._ledger.records(ids)
         return {id: e for id, e in records.items() if e.awaits_content or id in incomplete}
 
@@ -85,7 +93,8 @@ class Completion:
         copies = in_thread(
             lambda: [Copy(builders[e.id](priority, via), e, progress.moved) for e in wanted]
         )
-        # A copy can take over a running broadcast, so its cursor must not be ahead of that one's.
+        # The queued remainder can take over from a broadcast that is still running, so its cursor
+        # must not be ahead of that broadcast's.
         if page.end and (page.end < progress.after or not progress.due):
             via = replace(via, progress=replace(progress, after=page.end))
             rest = broadcast.evolve(priority=priority, via=via.to_dict())
@@ -102,7 +111,8 @@ class Completion:
         run = repeat.notification
         ids = self._ledger.run_messages(run.id) or message_ids(parent.attempts)
         for record in self._ledger.children(run.id, run.content_hash, ids).own.values():
-            # A parent that was restored from the archive takes any request for its repeat.
+            # Check the person, because a parent that was restored from the SQL archive accepts any
+            # request with its id as a repeat.
             person = InternalLabels(record.details.get("labels")).person
             if record.awaits_content and person in (None, person_key(run.recipient)):
                 first = min(e.progress.first_queued or e.changed_at for e in (parent, record))
@@ -147,8 +157,9 @@ def _former_step(
 ) -> FixedStep:
     """Reconstructs a message's step after the run has ended and deleted the stored steps.
 
-    The addresses were deleted with them, so the person's current address is used. If the run has
-    fallen back to a later step, the message has expired with its own.
+    The addresses were deleted with the steps, so the person's current address is used. If the run
+    has fallen back to a later step, the rebuilt message expires at the run's end, so it is not
+    sent.
     """
     channel, person, workflow = message_channel(id), evaluation.person, evaluation.workflow
     addresses = {

@@ -1,7 +1,12 @@
-"""Applies a workflow's conditions and a run's ``channels`` to an evaluation.
+"""Evaluates the conditions that decide which steps and which digest a run uses.
 
-``route`` names the step whose condition it needs, so a condition is evaluated only if it matters.
-The answers are stored with the next step that is fixed, and are final from then on.
+A run is one workflow sent to one person. Each of the workflow's steps, and each of its digests
+(rules for combining several runs into one message), can have a condition. The request can also
+limit the run to some ``channels``. The router calls this module during an evaluation, which is one
+pass over the run.
+
+A step's condition is evaluated only when ``routing.route`` asks for it. The results, called
+answers, are stored in Redis with the next step that the run takes, and are final from then on.
 """
 
 from collections.abc import Iterator
@@ -21,7 +26,7 @@ _NOT_LISTED: Final = Reach((), Cause.CHANNELS, "not among the run's channels")
 
 
 def exclusions(evaluation: Evaluation) -> dict[str, Reach]:
-    """The channels that ``channels`` or a false condition rules out."""
+    """Returns the channels that the run's ``channels`` or a false condition rule out, and why."""
     workflow = evaluation.workflow
     found = {each: _NOT_LISTED for each in workflow.channels if not evaluation.may_use([each])}
     for step in workflow.steps:
@@ -32,7 +37,9 @@ def exclusions(evaluation: Evaluation) -> dict[str, Reach]:
 
 
 def undecided_steps(evaluation: Evaluation) -> list[int]:
-    """The indexes of the steps that could send or wait, and whose conditions are untried."""
+    """Returns the indexes of the steps that could send or wait, and have an unevaluated
+    condition.
+    """
     return [
         number
         for number, step in enumerate(evaluation.workflow.steps)
@@ -44,6 +51,10 @@ def undecided_steps(evaluation: Evaluation) -> list[int]:
 
 
 def answer_of(evaluation: Evaluation, step: Step) -> bool | None:
+    """Returns the result of a step's condition, or None if it has none yet.
+
+    A result that is stored with an earlier step takes precedence over this evaluation's.
+    """
     key = _step_key(step)
     stored = (each.answers for each in evaluation.state.steps if each.answers)
     return next((each[key] for each in stored if key in each), evaluation.answers.get(key))
@@ -63,7 +74,7 @@ def decide_step(evaluation: Evaluation, number: int, renderer: Renderer) -> None
 
 
 def step_taken(number: int, step: Step) -> HistoryEvent:
-    """The event of a step that is taken because its condition is true."""
+    """Returns the history event for a step that is taken because its condition is true."""
     return _step_event(number, step, f"the condition {step.condition} is true", Cause.STEP_CHOSEN)
 
 
@@ -73,17 +84,17 @@ def _step_event(number: int, step: Step, text: str, cause: Cause) -> HistoryEven
 
 
 def matching_digest(evaluation: Evaluation, renderer: Renderer) -> DigestRule | None:
-    """The first digest whose condition is true now. Raises ``InvalidNotification``."""
+    """Returns the first digest rule whose condition is true now. Raises ``InvalidNotification``."""
     return next((e for e in evaluation.workflow.digests if renderer.holds(evaluation, e)), None)
 
 
 def choose_digest(
     evaluation: Evaluation, renderer: Renderer, runs: Runs, keep: float
 ) -> DigestRule | None:
-    """Returns an item's digest, or None if the item is sent at once.
+    """Returns the rule of the digest that the run joins, or None if the run is sent at once.
 
-    The first choice is stored, so that a repeated evaluation cannot do both. Only an edit that
-    removes the chosen digest before the item has joined it leads to a second choice.
+    The first choice is stored, so that a repeated evaluation cannot both digest and send the run.
+    The choice is made again only if an edit removes the chosen digest before the run has joined it.
     """
     if evaluation.state.digest is None:
         key = _digest_key(matching_digest(evaluation, renderer))
@@ -109,7 +120,11 @@ def digest_choice(evaluation: Evaluation) -> Iterator[HistoryEvent]:
 
 
 def lacks_tested_variables(evaluation: Evaluation, fitting: Template) -> bool:
-    """Whether the newest conditions test a variable that a run of this version does not have."""
+    """Whether the newest version's conditions test a variable that the run may not have.
+
+    ``fitting`` is the version of the template that accepts the run's variables. A variable counts
+    as missing if that version lacks it, or gives it another type.
+    """
     newest = evaluation.template
     if evaluation.digest:
         return bool(newest.conditions.step_variables)

@@ -1,7 +1,10 @@
-"""Which of a digest's items are no longer wanted: cancelled, from topics that were left, or read.
+"""Finds the items that a digest should no longer show.
 
-The router asks before each step, and a worker before it sends one of the digest's messages.
-Functions raise ``LedgerUnavailable``.
+A digest combines several notifications for one person, its items, into one. While it waits, an item
+can become unwanted: the application cancels it, the person unsubscribes from the topic that it came
+from, or the person reads it in the in-app inbox. The router checks this before each step of the
+digest's workflow, and a worker checks again before it sends one of the digest's messages. Functions
+raise ``LedgerUnavailable``.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -21,8 +24,9 @@ def unwanted_items(
 ) -> dict[str, Reason]:
     """Returns the reason, by id, for each unwanted item that ``digest.count`` includes.
 
-    A replay overrules the cancellations before ``replayed_at`` if they covered every item, because
-    it must then have been deliberate. Otherwise it was made for the remaining items.
+    ``replayed_at`` is when an operator sent the failed digest again. If every item had been
+    cancelled before then, the replay must have been meant to override those cancellations, so they
+    are ignored. Otherwise the replay was made for the remaining items, and the cancellations stand.
     """
     found = _unwanted(digest, person, stores, lambda _: True)
     is_empty = len(found) >= digest.count
@@ -65,9 +69,10 @@ def why_emptied(
 
 
 def main_reason(unwanted: Mapping[str, Reason]) -> Reason:
-    """Returns the reason for skipping a digest whose items are all unwanted.
+    """Returns the one reason to report for skipping a digest whose items are all unwanted.
 
-    A left topic takes precedence, because a restore may undo it.
+    ``LEFT_TOPIC`` takes precedence, because the subscription may only be missing until Redis has
+    been restored after a loss of data.
     """
     found = (each for each in (Reason.LEFT_TOPIC, Reason.ALREADY_READ) if each in unwanted.values())
     return next(found, Reason.CANCELLED)
@@ -79,6 +84,7 @@ def _cancelled_by(time: datetime, digest: Digest, stores: Stores) -> set[str]:
 
 
 def _left(members: Mapping[str, Member], person: Person, stores: Stores) -> list[str]:
+    """Returns the ids of the items that came through topics which the person has left since."""
     origins = {id: BroadcastOrigin.from_dict(each.via) for id, each in members.items() if each.via}
     if not (topics := {topic for via in origins.values() for topic in via.topics}):
         return []

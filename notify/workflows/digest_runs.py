@@ -1,4 +1,10 @@
-"""Builds the run that sends a digest. Pure."""
+"""Builds the notification that sends a digest. No I/O.
+
+A digest combines several notifications for one person, its items, into one. It is sent as a run: a
+notification on the channel ``person``, which a worker takes through a workflow's steps. This run
+has no content of its own, since the items are in Redis. It inherits from an item only the fields
+that say where and how to send, which are called its route here.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -25,6 +31,7 @@ def route_of(like: Notification) -> dict[str, Any]:
 
 
 def digest_run(digest: Digest, route: Mapping[str, Any]) -> Notification:
+    """Returns the digest's run. ``route`` is a result of ``route_of``."""
     via = BroadcastOrigin(due=digest.opened_at).to_dict() if route["via"] else {}
     return Notification(
         **{**route, "via": via},

@@ -1,6 +1,11 @@
-"""Notices that RabbitMQ no longer has the message that would send an open digest. Pure.
+"""Detects that RabbitMQ has lost the message that would send an open digest. No I/O.
 
-A wrong suspicion costs the person a second digest. A missed one would swallow their new items.
+A digest collects a person's notifications (items) in Redis until it is due. Its only timer is a
+message that circulates through RabbitMQ's delay queues. Before a new item joins a digest, the
+router asks here whether that timer still exists, and opens a new digest if not.
+
+A false alarm only gives the person a second digest, while a missed loss would leave their new items
+in a digest that is never sent.
 """
 
 from datetime import datetime, timedelta
@@ -21,11 +26,14 @@ def is_timer_gone(
 ) -> bool:
     """Whether the queued message that would send an open digest appears to be lost.
 
-    That is assumed if its queue was recreated, or an item that was queued later has overtaken it. A
-    backlog delays both, and so raises no suspicion.
+    That is assumed if its queue was recreated, or if the new item was queued well after the timer
+    should have returned, and has still arrived first. A backlog delays both, and so causes no false
+    alarm. ``record`` is the digest's state in Redis, or None if no worker has handled its timer
+    yet.
     """
     if record is None:
-        if not digest.published:  # the item will publish it
+        # No timer exists yet, and the new item will publish it.
+        if not digest.published:
             return False
         since, delay = digest.published_at or digest.opened_at, 0
         expected = digest.published_at or digest.due

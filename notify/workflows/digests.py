@@ -1,19 +1,21 @@
-"""Digests: many runs of one workflow, sent to their person as one.
+"""Digests: collects many notifications of one workflow, and sends them to their person as one.
 
-A run that is digested is an *item*. It joins the open digest of its group, or opens one, and ends.
-The digest is a run of its own: it waits for its time and for the end of quiet hours, closes its
-list, and goes through the workflow's steps.
+A run is one workflow sent to one person. If the workflow has a digest, the router passes the run to
+this module, and the run becomes an *item*: it joins the person's open digest, or opens one, and
+then ends. The digest is a run of its own. It waits until it is due and quiet hours are over, closes
+its list of items, and goes through the workflow's steps.
 
-Until then only Redis has the items, and a crash can take the last two seconds of its writes. So
-nothing depends on a join or a close before an evaluation has found it to be ``SETTLED`` old, by
-Redis's clock. An evaluation that finds the write missing makes it again.
+Until then only Redis has the items, and a crash of Redis can lose its last two seconds of writes.
+So after a join or a close, the run waits until that write is ``SETTLED`` old by Redis's clock, and
+only then acts on it. If the write has disappeared meanwhile, it is made again.
 
-Before each step, a digest drops the items that are no longer wanted. Before the first one they are
-withdrawn, and become cancelled. Later they stay routed, because an earlier message has them. So do
-items that were read in the inbox.
+Before each step, a digest drops the items that are no longer wanted. Items that are dropped before
+the first step are withdrawn, and their status becomes ``cancelled``. Items that are dropped later
+keep the status ``routed``, because an earlier message has shown them. Items that were read in the
+in-app inbox keep it too.
 
-If no version of the template can render all its items, it splits off a second digest, which
-settles like a close.
+If no single version of the template can render all items, the digest moves some of them to a second
+digest, called a part. That write must settle too.
 """
 
 import hashlib
@@ -64,7 +66,8 @@ DigestOutcome = Waiting | Routed | PermanentFailure | None
 class Digests:
     """Adds runs to digests, and closes digests that are due, on behalf of the router.
 
-    Thread-safe. ``publish`` returns after RabbitMQ's confirm.
+    Thread-safe. ``publish`` must return only once RabbitMQ has confirmed the notifications. Its
+    second argument says whether they go to the bulk queues although their priority is normal.
     """
 
     def __init__(
@@ -82,8 +85,9 @@ class Digests:
     def evaluate(self, evaluation: Evaluation, retention: float) -> DigestOutcome:
         """Advances a digest item or a digest as far as is possible now.
 
-        None means that the run goes through the steps, as do all other runs. The workflow may have
-        been edited, so what a run has done counts before what that says now.
+        Returns None if the run should now go through the workflow's steps: it is not digested, or
+        it is a digest whose items are loaded. The workflow may have been edited meanwhile, so what
+        a run has already done takes precedence over the current rules.
         """
         run, rules = evaluation.run, evaluation.workflow.digests
         if run.kind is Kind.DIGEST:
@@ -117,16 +121,20 @@ class Digests:
         return membership is None or self._ledger.withdraw(run.id, membership.digest)
 
     def end(self, envelope: Envelope, ending: PermanentFailure) -> None:
-        """Withdraws an ending digest's cancelled items, and publishes or cancels its parts.
+        """Cleans up after a digest that has failed or was skipped.
 
-        A part meets the same obstacle as its digest, but no cancellation of that covers it.
+        Withdraws its cancelled items, and deals with the parts that were split off from it. These
+        are normally published, and then meet the same obstacle themselves. But a cancellation of
+        the digest does not cover its parts, so in that case the items of unpublished parts are
+        withdrawn here.
         """
         run = envelope.notification
         digest = self._store.get(run.id)
         if digest is None or digest.person != person_key(run.recipient):
             return
         cancelled = [] if digest.closed_at else cancelled_items(digest, self._stores)
-        # The replay of a dead letter overrules a cancellation of all its items, so those stay.
+        # If a failed digest has only cancelled items, keep them, because replaying the digest
+        # overrides their cancellation.
         if isinstance(ending, Skipped) or len(cancelled) < digest.count:
             for id in cancelled:
                 self._ledger.withdraw(id, digest)
@@ -138,7 +146,7 @@ class Digests:
                     self._ledger.withdraw(id, part, even_if_closed=True)
 
     def _predates_the_digest(self, evaluation: Evaluation) -> bool:
-        """Whether a run was accepted with another version, and cannot be an item."""
+        """Whether the run was accepted under another template version, and cannot be an item."""
         if evaluation.run.template_version in (None, evaluation.template.version):
             return False
         fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
@@ -148,8 +156,8 @@ class Digests:
         self, evaluation: Evaluation, rule: DigestRule, retention: float
     ) -> Membership | None:
         item, template = evaluation.run, evaluation.template
-        # A program in another language may have published it unchecked. It must fail by itself,
-        # and not together with the whole digest.
+        # Another program may have published the item over AMQP without validation. An invalid item
+        # must fail now, by itself, and not later with the whole digest.
         check_digest_item(item)
         fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
         if fitting is None:
@@ -171,7 +179,10 @@ class Digests:
         )
 
     def _leaves_a_lost_digest(self, evaluation: Evaluation, digest: Digest) -> bool:
-        """Frees a reopened item that was lost together with its open digest."""
+        """Takes a resubmitted item out of its open digest if RabbitMQ has lost that digest.
+
+        Returns whether it did, in which case the item can join another digest.
+        """
         id = evaluation.run.id
         record = self._ledger.record(digest.id) if evaluation.envelope.generation > 1 else None
         if not (record and record.is_lost and self._store.withdraw(digest.id, id)):
@@ -213,12 +224,15 @@ class Digests:
         return Routed()
 
     def _publish_once(self, digest: Digest, envelope: Envelope) -> None:
-        """Publishes a digest's run, with the route of an item or of another digest."""
+        """Publishes a digest's run, unless that has been done.
+
+        The run takes its recipient and routing fields from ``envelope``: an item or another digest.
+        """
         if digest.published:
             return
         like = envelope.notification
         run = digest_run(digest, route_of(like)).with_trace(like.trace)
-        # If several items do this at once, the claim drops the copies.
+        # If several items do this at once, workers drop the duplicates, which have the same id.
         self._publish([run], envelope.moved and run.priority == "normal")
         self._store.mark_published(digest.id)
 
@@ -259,7 +273,8 @@ class Digests:
         replayed_at = envelope.first_queued if envelope.generation > 1 else None
         unwanted = unwanted_items(digest, evaluation.person, self._stores, replayed_at=replayed_at)
         if Reason.LEFT_TOPIC in unwanted.values() and self._ledger.restore.waiting:
-            return Waiting(evaluation.now)  # Redis has lost subscriptions, for now
+            # Redis has lost data, so wait until the subscriptions are restored.
+            return Waiting(evaluation.now)
         has_begun = evaluation.state.current is not None
         removed = [id for id, reason in unwanted.items() if reason is not Reason.ALREADY_READ]
         if removed and not has_begun:
@@ -305,10 +320,10 @@ class Digests:
 
 
 def _leave_out(evaluation: Evaluation, digest: Digest, unwanted: Mapping[str, Reason]) -> set[str]:
-    """Returns the items that a digest no longer shows, and prepares its next step.
+    """Returns the ids of the items that a digest no longer shows, and updates the evaluation.
 
-    If none remains, it takes no further step. It may still have to publish its current one, so it
-    keeps its items for that; the workers of those messages drop them.
+    If no item remains, the digest takes no further step. It may still have to publish its current
+    step, so it keeps the items for that, and the workers drop those messages before sending.
     """
     events = (event for step in evaluation.state.steps for event in step.history)
     earlier = {id for event in events for id in left_out_items(event)}
@@ -328,6 +343,7 @@ def due_time(rule: DigestRule, now: datetime, zone: tzinfo) -> datetime:
 
 
 def _until_settled(written_at: datetime, digest: Digest, now: datetime) -> Waiting | None:
+    """Returns a wait until the write is old enough to survive a crash of Redis, or else None."""
     remaining = SETTLED - (digest.read_at - written_at)
     return Waiting(now + remaining) if remaining > timedelta() else None
 
@@ -339,7 +355,10 @@ def _application(item: Notification) -> str:
 
 
 def _by_value(template: Template, chosen: DigestRule, variables: Mapping[str, Any]) -> Any:
-    """An item's value for ``by``. The version that accepts the item knows the variable's name."""
+    """Returns the item's value of ``by``, the variable by which a digest groups its items.
+
+    The variable's name is taken from ``template``, the version that accepts the item.
+    """
     rules = require_workflow(template).digests
     rule = next((each for each in rules if each.condition == chosen.condition), chosen)
     if not rule.by or rule.by not in template.variables:
@@ -368,9 +387,12 @@ def _group(item: Notification, rule: DigestRule, by: Any, tenant: Tenant | None)
     }
     if item.channels:
         route["channels"] = item.channels
-    if rule.condition:  # unlike its position or its time, this survives other edits
+    # Identify the rule by its condition, which survives edits of its position or its time.
+    if rule.condition:
         route["digest"] = rule.condition
-    if tenant:  # a digest that was open at a deletion is skipped, and must take no later item
+    # A digest that was open when its tenant was deleted is skipped, so later items must not join
+    # it.
+    if tenant:
         route["tenant"] = [tenant.id, str(tenant.deleted_at)]
     return hashlib.sha256(json.dumps(route, sort_keys=True).encode()).hexdigest()[:32]
 

@@ -1,4 +1,12 @@
-"""``Evaluation``: the inputs of a single pass of the router over a run, and the new history."""
+"""``Evaluation``: everything that the router knows and finds out during one pass over a run.
+
+A run is one workflow sent to one person. The router (the part of a worker that carries out
+workflows) evaluates a run each time its message arrives from the queue, and decides whether to send
+a step, wait or finish. It creates one ``Evaluation`` for that pass, and hands it to the other
+modules of this package. They read their inputs from it, and add their findings and history events.
+
+A digest is a run that combines several other runs, which are called its items.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -26,22 +34,27 @@ from notify.workflows.children import event_entry
 class Evaluation:
     """The working state of a single pass of the router over a run.
 
-    ``person`` includes the run's ``to``. ``history`` is what earlier evaluations recorded.
-    ``template`` is the newest version, and ``accepted`` are the versions that the run or its items
-    were checked against. ``category`` is None if it has been removed.
+    ``person`` is the stored person, overlaid with the details in the request's field ``to``.
+    ``state`` has the steps that the run has taken. ``history`` is what earlier evaluations
+    recorded, and ``events`` what this one adds. ``template`` is the newest version, and
+    ``accepted`` are the versions against which the run or its items were validated. ``category`` is
+    the workflow's preference category, or None if that has been removed from the configuration.
     """
 
     envelope: Envelope
     person: Person
     has_other_phone: bool = False
-    """Whether ``to.sms`` replaces a stored number that ``person`` still has for WhatsApp."""
+    """Whether the request's ``to.sms`` differs from the stored number that WhatsApp would use."""
     tenant: Tenant | None = None
     template: Template
     workflow: Workflow
     accepted: Collection[str | None]
     category: Category | None
     is_demoted: bool
-    """Whether a required category counts as optional, because only an earlier version names it."""
+    """Whether the category counts as optional (the person may opt out) even if it is required.
+
+    That is so if the template's current files do not name it, but only an earlier version does.
+    """
     state: RunState
     now: datetime
     variables: Mapping[str, Any] = field(repr=False)
@@ -59,7 +72,7 @@ class Evaluation:
     invalid: dict[tuple[str, str], str] = field(default_factory=dict, repr=False)
     """Why the message for a channel and recipient cannot be built."""
     unfit_texts: dict[str, HistoryEvent] = field(default_factory=dict, repr=False)
-    """By a message's id, the note that it has defaults in place of its tenant's texts."""
+    """By message id, the history event which says that default texts replaced the tenant's own."""
     steps_version: Template | None = None
     """The earlier version from which ``workflow`` has its steps, if the newest does not fit."""
     answers: dict[str, bool] = field(default_factory=dict)
@@ -67,7 +80,9 @@ class Evaluation:
     condition_errors: dict[int, str] = field(default_factory=dict)
     """Why conditions have no answer, by the step's index. The next evaluation tries them again."""
     restoring: bool = False
-    """Whether Redis may lack properties for now, so that conditions have to wait."""
+    """Whether Redis is being restored. Conditions then wait, as the data they test may be
+    missing.
+    """
     _recorded: set[tuple[str, ...]] = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -89,6 +104,7 @@ class Evaluation:
 
     @property
     def claim(self) -> tuple[int, int]:
+        """The generation (which a replay increases) and the attempt that identify this pass."""
         return self.envelope.generation, self.envelope.attempt
 
     @property
@@ -118,7 +134,9 @@ class Evaluation:
         self.digest = DigestContent(items=[each.variables for each in items], count=count)
 
     def record(self, *events: HistoryEvent) -> None:
-        """Adds events to the history, except those that this generation of the run has already."""
+        """Adds events to the history, except those that the run has recorded since its last
+        replay.
+        """
         for event in events:
             if not self.has_recorded(event):
                 self._recorded.add(event.identity)

@@ -1,12 +1,16 @@
-"""Publishes a child notification for each member of a parent's audience, a page at a time.
+"""Publishes a broadcast's notifications a page at a time, so that it cannot flood the queues.
 
-Each evaluation publishes a page, and then the parent again with its cursor. The parent so queues up
-behind its own page. It also delays its next page while its messages' bulk queues are deep. So no
-queue has more than a few pages of it, and others get their turn. Any evaluation can be repeated,
-because a member's notification always has the same id. That holds for as long as the ledger
-remembers these ids, after which the parent fails.
+A broadcast (the parent) becomes one child notification for each member of its audience. Each time a
+worker handles the parent, it publishes one page of children, and then queues the parent again with
+a cursor, behind that page. The parent also delays its next page while the bulk queues of its
+channels have a backlog. So no queue holds more than a few pages of one broadcast, and other senders
+get their turn.
 
-Nothing here knows who the members are; ``audiences`` has the people of a broadcast.
+Publishing a page twice is harmless, because a member's notification always has the same id, and
+workers drop duplicates. That works only for as long as Redis remembers these ids, so a parent that
+gets older fails.
+
+``audiences`` finds the members; this module only sees them as pages.
 """
 
 import math
@@ -37,18 +41,18 @@ from notify.stores.ledger import HistoryEntry
 from notify.workflows.children import Continuing, member_message, publish_all, summary_event
 
 PAGE: Final = 250
-# A broadcast leaves this share of its key's burst to the key's other requests.
+# The share of an API key's rate-limit burst that a broadcast leaves for the key's other requests.
 _SPARED: Final = 0.2
-# A bulk queue is deep from so many messages on. The number doubles over the first seconds of a
-# pause, so that the broadcast which has waited longest goes first.
+# A broadcast pauses while a bulk queue has this many messages. The limit doubles over the first
+# ``_DOUBLED_AFTER`` seconds of a pause, so that the broadcast which has waited longest goes first.
 _DEEP: Final = 300
 _DOUBLED_AFTER: Final = 10.0
 _SHORT_PAUSE: Final = 0.25
-# After so many seconds a page goes out anyway, so that a queue that stays deep starves nothing.
+# After this many seconds a page goes out anyway, so that a lasting backlog starves no broadcast.
 _GIVES_WAY_FOR: Final = 60.0
-# So many of the first runs, and of the recent ones, show which channels a broadcast uses.
+# How many of the first children, and of the latest, are sampled to see which channels are in use.
 _SAMPLE: Final = 25
-# A longer wait is spent in a delay queue.
+# The most seconds to wait in the worker. A longer wait is spent in a delay queue.
 _LONGEST_PAUSE: Final = 1.0
 
 _Builder = Callable[[str, BroadcastOrigin], Notification]
@@ -57,8 +61,8 @@ _Builder = Callable[[str, BroadcastOrigin], Notification]
 class AudienceMember(NamedTuple):
     """A member of a broadcast's audience.
 
-    ``key`` orders the members. ``build`` makes their notification from the parent's priority and
-    ``via``, and is None if they are excluded.
+    ``key`` orders the members. ``build`` makes the member's notification from a priority and a
+    description of the broadcast, and is None if the member is excluded.
     """
 
     key: str
@@ -80,7 +84,7 @@ class FanOutAudience(Protocol):
         """An upper bound of the number of members."""
 
     def page(self, after: str, limit: int, due: datetime) -> AudiencePage:
-        """Returns up to ``limit`` of the members at ``due`` whose keys follow ``after``."""
+        """Returns up to ``limit`` members whose keys follow ``after``, as of the time ``due``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,9 +117,11 @@ class FanOut:
         rate: str | None = None,
         channels: Sequence[str] = (),
     ) -> FanOutOutcome:
-        """Publishes the next page. Its members count towards the API key's ``rate``, if given.
+        """Publishes the next page, and returns whether the parent continues, waits or has ended.
 
-        ``channels`` are those of the members' messages.
+        ``retention`` is the seconds for which Redis remembers ids. ``rate`` names the rate limit of
+        the API key that the children count towards, if any. ``channels`` are the channels on which
+        the children may send messages.
         """
         parent = envelope.notification
         via = parent.origin
@@ -126,7 +132,8 @@ class FanOut:
             return PermanentFailure(Reason.EXPIRED, "expires_at passed before it ended")
         if (now - via.due).total_seconds() > retention:
             return PermanentFailure(Reason.EXPIRED, TOO_OLD)
-        if self._stores.ledger.restore.waiting:  # Redis has lost the audience, for now
+        # Redis has lost data, so wait until the audience is restored.
+        if self._stores.ledger.restore.waiting:
             return Waiting(now)
 
         channels = sorted(self._stores.settings.channels.keys() & channels)
@@ -170,9 +177,9 @@ class FanOut:
         outcome: Routed | PermanentFailure,
         now: datetime,
     ) -> HistoryEntry:
-        """Returns the history entry with the counts that a fan-out has reached at the end.
+        """Returns the history entry with the final counts of a fan-out.
 
-        The parent's record keeps these longer than Redis does.
+        The entry goes into the parent's archived record, which outlasts the progress in Redis.
         """
         if isinstance(outcome, FannedOut):
             progress = outcome.progress
@@ -185,7 +192,7 @@ class FanOut:
     def _progress(self, envelope: Envelope, via: BroadcastOrigin) -> FanOutProgress | None:
         """Returns the progress from the message or from Redis, whichever is further ahead.
 
-        The progress of an earlier use of the id has expired.
+        Progress from an earlier broadcast with the same id cannot interfere, as it has expired.
         """
         known = filter(None, (via.progress, self._stores.fan_outs.get(envelope.notification.id)))
         return max(known, key=lambda each: each.after, default=None)
@@ -194,7 +201,10 @@ class FanOut:
     def _asking_fairness(
         self, parent: Notification, route: QueueRoute, size: int
     ) -> Iterator[bool]:
-        """Yields whether ``size`` members move to the bulk queues. Publish them in the block."""
+        """Yields whether ``size`` children must move to the bulk queues, to be fair to others.
+
+        Publish them inside the ``with`` block.
+        """
         if not (size and self._stores.settings.api.fairness):
             yield False
         elif in_thread(self._fairness.admit_audience, _sender(parent), route, size):
@@ -227,7 +237,8 @@ class FanOut:
             return None
         if not self._uses_any(parent, audience, last_page.keys, deep):
             return None
-        if paused > _DOUBLED_AFTER:  # so slow a queue does not run empty during a delay
+        # A queue this slow will not run empty while the parent is in a delay queue.
+        if paused > _DOUBLED_AFTER:
             return Continuing(parent, slowly=True)
         return Continuing(parent, pause=_SHORT_PAUSE)
 
@@ -238,10 +249,11 @@ class FanOut:
         recent: Sequence[str],
         channels: set[str],
     ) -> bool:
-        """Whether a sample of the runs has sent on these channels; also true if that is unknown.
+        """Whether a sample of the children has sent on these channels; true if that is unknown.
 
-        A workflow may name a channel that nobody needs, such as a fallback. The first runs have
-        got furthest through the steps, and the recent ones cannot have been compacted.
+        A workflow may name a channel that nobody needs, such as a fallback. The sample has the
+        first children, which have got furthest through the workflow's steps, and the latest, whose
+        details Redis is sure to have still.
         """
         first = [each.key for each in audience.page("", _SAMPLE, parent.origin.due).members]
         runs = {run_id(parent.id, key) for key in (*first, *recent[:_SAMPLE])}
@@ -253,9 +265,10 @@ class FanOut:
         return not messages or bool(used & channels)
 
     def _within_rate(self, page: AudiencePage, rate: str, after: str) -> tuple[AudiencePage, float]:
-        """Cuts a page to the members for whom the key's bucket has tokens.
+        """Cuts a page to the members that the API key's rate limit, a token bucket, allows now.
 
-        Also returns the seconds to wait, which end before the bucket is full and would waste any.
+        Also returns the seconds to wait before the next page. That wait ends before the bucket is
+        full again, so that no tokens are wasted.
         """
         wanted = [number for number, each in enumerate(page.members) if each.build]
         admissions, granted, wait = self._stores.admissions, 0, math.inf
@@ -289,13 +302,20 @@ class FanOut:
 
 
 def _sender(parent: Notification) -> str:
-    """Returns a parent's sender. All ids without a prefix count as one application's."""
+    """Returns a parent's sender for fair queueing: its application, and its tenant if any.
+
+    The application is the prefix of the id. All ids without a prefix count as one application's.
+    """
     application, colon, _ = parent.id.partition(":")
     return sender_name(application if colon else "", parent.tenant)
 
 
 def paced(parent: Notification, progress: FanOutProgress) -> tuple[str, BroadcastOrigin]:
-    """Returns the priority and the ``via`` of a parent's members, as its first page fixed them."""
+    """Returns the priority for a parent's children, and their ``via``, which describes the parent.
+
+    A large audience gets the priority ``bulk``. The audience's size and the due time are those that
+    were stored with the first page, so that all pages agree.
+    """
     priority, via = "bulk" if progress.audience > LARGE_AUDIENCE else parent.priority, parent.origin
     urgent = via.urgent or parent.priority == "urgent" != priority
     return priority, replace(via, due=read_time(progress.due) or via.due, urgent=urgent)

@@ -1,8 +1,13 @@
-"""A workflow's ``at_most``: the first runs take its places, and the others are skipped.
+"""Enforces a workflow's ``at_most``, which limits how often one person gets that workflow.
 
-A run takes a place before its first message, and has it until ``per`` after its first step. So a
-run that waits for the end of quiet hours keeps out all others. A run can end in many ways without
-an evaluation, so whoever finds a waiting rival asks the ledger whether that still waits.
+A run is one workflow sent to one person. The rule allows ``runs`` of them within ``per`` seconds,
+and Redis keeps that many places. The router makes each run take a place before its first message,
+and skips the run if other runs, its rivals, hold all places.
+
+A run keeps its place until ``per`` seconds after its first step, so it also holds the place while
+it waits, as for the end of quiet hours. A waiting run can end without releasing its place, for
+example by a cancellation. A run that finds a waiting rival therefore checks in Redis whether that
+rival is still alive.
 """
 
 import hashlib
@@ -31,7 +36,10 @@ class Frequency:
         self._ledger = ledger
 
     def admit(self, evaluation: Evaluation, retention: float) -> Skipped | Waiting | None:
-        """Returns None if the run may go on. One that has begun, or is replayed, always may."""
+        """Takes a place for the run. Returns None if it may go on, or else that it skips or waits.
+
+        A run that has begun to send, or that an operator has replayed, may always go on.
+        """
         if (rule := _rule(evaluation)) is None:
             return None
         state, now = evaluation.state, evaluation.now
@@ -49,11 +57,14 @@ class Frequency:
             record = records.get(id)
             is_evaluated = record is None or record.state == State.SENDING
             if place.stage is not Stage.DONE and is_evaluated:
-                return Waiting(now)  # In a moment, that run may turn out to send nothing.
+                # A worker is handling the rival now, and may find that it sends nothing.
+                return Waiting(now)
         return _skip(evaluation, rule, rivals)
 
     def settle(self, evaluation: Evaluation, retention: float, *, has_ended: bool) -> None:
-        """Notes how far an admitted run has come. If it has sent nothing, its end frees a place."""
+        """Updates an admitted run's place. A run that ends without having sent anything
+        frees it.
+        """
         if rule := _rule(evaluation):
             self._take(evaluation, rule, retention, runs=None, has_ended=has_ended)
 
@@ -90,7 +101,11 @@ class Frequency:
 
 
 def _rule(evaluation: Evaluation) -> AtMost | None:
-    """Returns the workflow's rule, unless the run comes from a version that it does not suit."""
+    """Returns the workflow's ``at_most``, or None if it does not apply to this run.
+
+    It does not apply to digests and their items, nor to a run from an earlier template version that
+    lacks the required variable by which the rule counts.
+    """
     rule = evaluation.workflow.at_most
     if rule is None or evaluation.workflow.digest or evaluation.run.kind is Kind.DIGEST:
         return None
@@ -108,7 +123,10 @@ def _by_value(evaluation: Evaluation, rule: AtMost) -> Any:
 
 
 def _group(evaluation: Evaluation, rule: AtMost) -> str:
-    """The hash that competing runs share. After an erasure or a deletion, counting starts again."""
+    """Returns the hash that all runs share which compete for the same places.
+
+    It changes when the person is erased or the tenant is deleted, so counting then starts again.
+    """
     person, tenant, by = evaluation.person, evaluation.tenant, _by_value(evaluation, rule)
     same = (
         [person.key, person.erased_at],
@@ -129,7 +147,10 @@ def _place(evaluation: Evaluation, has_ended: bool) -> Place:
 
 
 def _skip(evaluation: Evaluation, rule: AtMost, rivals: Mapping[str, Place]) -> Skipped:
-    """Names the latest rival in the timeline, unless it belongs to another application."""
+    """Skips the run, and records in its history which rival it gave way to.
+
+    The rival's id is not shown if it belongs to another application.
+    """
     id = max(rivals, key=lambda each: (rivals[each].stage is not Stage.DONE, rivals[each].at))
     application, colon, _ = evaluation.run.id.partition(":")
     is_shown = not colon or id.startswith(f"{application}:")

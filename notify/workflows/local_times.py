@@ -1,4 +1,10 @@
-"""Decides whether a run for a time in its person's own zone is early or late."""
+"""Times a notification that is to be sent at a given time in each person's own time zone.
+
+Such a run (one workflow sent to one person) has a ``local_time``, such as 09:00 on some date. It is
+queued when that time comes in the world's first time zone. The router, which carries out workflows,
+calls this module to hold the run until the time has come for its person. If the scheduler queued
+the run late, this module also decides whether the person's time was missed.
+"""
 
 from notify.core.outcomes import PermanentFailure, Reason, Skipped, Waiting
 from notify.core.time.local_time import Lateness, instant_in
@@ -8,7 +14,7 @@ from notify.workflows.evaluation import Evaluation
 
 
 def until_local_time(evaluation: Evaluation) -> Waiting | None:
-    """Holds a run until the person's clock shows its ``local_time``."""
+    """Returns a wait until the person's clock shows the run's ``local_time``, or None if it has."""
     run = evaluation.run
     if run.local_time is None or _has_begun(evaluation) or run.expired(evaluation.now):
         return None
@@ -25,7 +31,10 @@ def until_local_time(evaluation: Evaluation) -> Waiting | None:
 
 
 def too_late(evaluation: Evaluation) -> PermanentFailure | None:
-    """Returns the failure of a run that the beat has published too long after the person's time."""
+    """Returns how the run ends if the scheduler queued it too late for its person, or else None.
+
+    The run's field ``late`` says up to which instant people's times count as missed.
+    """
     run = evaluation.run
     if not run.late or run.local_time is None or _has_begun(evaluation):
         return None

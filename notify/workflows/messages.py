@@ -1,4 +1,11 @@
-"""Renders the messages of a run. The same run and step always give the same ids and recipients."""
+"""Builds the messages, such as an email or an SMS, that one step of a workflow sends to a person.
+
+The router calls this module, through ``rendering``, once it has chosen a step for a run (one
+workflow sent to one person). Each message is rendered from the template, cut down if it is too
+large for its channel, and validated. It also gets labels that tie it to its run, and that tell its
+worker what to check again just before sending. The same run and step always give the same ids and
+recipients, so a step that is published twice is sent once.
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -65,7 +72,11 @@ class MessageBuilder:
         self._url = settings.links.preferences_url(self._person, name, evaluation.run.tenant)
 
     def render(self, id: str, template: Template) -> Rendered:
-        """Renders a message. If it cannot be sent with its tenant's texts, it gets the defaults."""
+        """Renders the step's message with this id.
+
+        A tenant (customer organization) can override a template's texts. If the message is invalid
+        with those overrides, it is rendered with the default texts instead.
+        """
         tenant = self._evaluation.tenant
         try:
             return self._render(id, template, tenant)
@@ -85,11 +96,15 @@ class MessageBuilder:
         def showing(items: int) -> Rendered:
             rendered = self.address(id, self._content(id, template, tenant, items))
             providers = self._settings.channel(channel).providers
-            if items > 1:  # fewer items are better than a cut text, or than having no failover
+            # Showing fewer of a digest's items is better than a truncated text, or than a message
+            # that fits only some of the providers.
+            if items > 1:
                 check_fits(providers, rendered.message, whole=True)
             if digest:
                 check_template_fits(providers, rendered.message, whole=items > 1)
-            if not items:  # a value may be empty now, and the size is the true cause
+            # Without items a template value may be empty. Raising here makes the caller report the
+            # size, which is the true cause.
+            if not items:
                 check_template_values(providers, rendered.message)
             return rendered
 
@@ -123,12 +138,16 @@ class MessageBuilder:
             template_version=content.version,
             expires_at=_expiry(run, step),
             labels=self._labels(channel),
-            # A cancellation compares this time for a message, and ``first_queued`` for its run.
+            # Cancellations are compared with a message's ``created_at``, but with a run's
+            # ``first_queued``. Making them equal lets one cancellation cover both.
             created_at=self._evaluation.envelope.first_queued,
         )
-        # A message that is published late is valid: its worker finds that it has expired.
+        # Validate as of the step's start, so that a message that is published late is still valid.
+        # Its worker then finds that it has expired.
         message = prepare(message, self._settings, datetime.fromtimestamp(step.started_at, UTC))
-        if run.callback:  # this worker need not know the name, which was checked with the run
+        # Set after validation: the callback's name was checked when the run was accepted, and this
+        # worker's configuration need not have it.
+        if run.callback:
             message = message.evolve(callback=run.callback)
         request_hash = child_request_hash(run.content_hash, id)
         return Rendered(message.for_request(request_hash).with_trace(run.trace), content)
@@ -136,10 +155,11 @@ class MessageBuilder:
     def _content(
         self, id: str, template: Template, tenant: Tenant | None, items: int
     ) -> RenderedContent:
-        """Renders a message's files. A digest shows this many of its newest items."""
+        """Renders a message's content. A digest shows only its newest ``items`` notifications."""
         channel, recipient = self._step.messages[id]
         step, digest, spec = self._step, self._evaluation.digest, CHANNEL_SPECS[channel]
-        # A team may share a webhook, and whoever has the link can change the person's preferences.
+        # Leave the preferences link out of a webhook's text, because a whole team may read it, and
+        # whoever has the link can change the person's preferences.
         is_shared_text = spec.raw_payload and spec.content["data"] not in template.texts
         return template.render(
             channel,
@@ -160,6 +180,7 @@ class MessageBuilder:
         return own | {name: getattr(tenant, name) for name in self._of_tenant(channel)}
 
     def _of_tenant(self, channel: str) -> tuple[str, ...]:
+        """Returns the names of the email's sender fields that the run leaves to its tenant."""
         run = self._evaluation.run
         if channel != "email" or run.tenant is None:
             return ()
@@ -189,6 +210,7 @@ class MessageBuilder:
         return as_formerly_urgent(labels) if self._evaluation.has_secret_item else labels
 
     def _conditions(self, channel: str) -> Conditions:
+        """Returns what the message's worker must check again just before it sends."""
         evaluation, step = self._evaluation, self._step
         run, person = evaluation.run, evaluation.person
         is_stored = channel not in run.to and CHANNEL_SPECS[channel].recipient is not PERSON_ID
@@ -213,7 +235,10 @@ class MessageBuilder:
         )
 
     def _awaited_earlier(self) -> tuple[str, ...]:
-        """What the run's earlier steps have waited for, and may yet happen."""
+        """Returns what the run's earlier steps have waited for, which may still happen.
+
+        Each entry is a channel whose delivery was awaited, or ``READ`` for the in-app inbox.
+        """
         awaited: list[str] = []
         for step in takewhile(lambda each: each != self._step, self._evaluation.state.steps):
             if step.until == "delivered":

@@ -1,4 +1,10 @@
-"""How a run's SMS and its WhatsApp message rule each other out. Pure."""
+"""Two extra rules for workflows that can reach a person both by SMS and by WhatsApp. No I/O.
+
+If the request gives another SMS number than the stored one, the WhatsApp message is not sent to the
+stored number. If the person has opted out of marketing on WhatsApp, a marketing workflow does not
+fall back to SMS. The router applies these rules after it has worked out each channel's reach (its
+usable recipients) separately, for a run: one workflow sent to one person.
+"""
 
 from collections.abc import Mapping
 from typing import Final
@@ -12,7 +18,7 @@ _NO_MARKETING: Final = Reach((), Cause.OPTED_OUT, "opted out of marketing on wha
 
 
 def phone_obstacles(evaluation: Evaluation, reach: Mapping[str, Reach]) -> dict[str, Reach]:
-    """Returns the corrections of ``reach`` for a workflow that has both channels."""
+    """Returns new entries of ``reach`` for the channels, if any, that these rules block."""
     found = {}
     if evaluation.has_other_phone and reach["whatsapp"].recipients and evaluation.may_use(["sms"]):
         found["whatsapp"] = _OTHER_PHONE

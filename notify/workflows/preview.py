@@ -1,4 +1,9 @@
-"""Describes what a run would do, without sending anything."""
+"""Shows what a workflow would send to a person, without sending or storing anything.
+
+``notify send`` uses this for a preview. It evaluates the run (one workflow sent to one person) with
+the same router as a worker, and returns the rendered messages of every step as JSON values, with
+the reason for each channel that would be skipped.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -19,7 +24,7 @@ from notify.workflows.router import Plan, Router
 
 
 def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[str, Any]:
-    """The run's steps with their messages, for the person as they are stored now.
+    """Returns the run's steps with their messages, for the person's current data.
 
     Raises ``InvalidNotification``, ``ConfigError`` and ``LedgerUnavailable``.
     """
@@ -70,7 +75,7 @@ def _conditions(evaluation: Evaluation, chosen: DigestRule | None) -> list[dict[
 def _digest(evaluation: Evaluation, rule: DigestRule) -> dict[str, Any]:
     """Describes the digest that this run would open: the due time and the grouping variable.
 
-    The steps show it with this one item.
+    A digest combines several runs into one. The preview's steps show it with only this run in it.
     """
     due = due_time(rule, evaluation.now, evaluation.zone).astimezone(evaluation.zone)
     return {"due": due.isoformat(timespec="seconds"), "by": rule.by}

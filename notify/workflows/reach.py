@@ -1,4 +1,10 @@
-"""Works out on which channels a person can be reached, and why not on the others. Pure."""
+"""Works out at which addresses a person can be reached on a channel, or why at none. No I/O.
+
+The router calls this for each channel of a workflow before it chooses a step. A channel is unusable
+if the person has no address for it, or if their preferences or their tenant's switch it off for the
+workflow's category (such as "newsletter"). A single address is unusable if it is suppressed, as
+after a bounce or a STOP, or if no valid message can be built for it.
+"""
 
 from collections.abc import Mapping
 
@@ -24,10 +30,11 @@ def reach_on(
     suppressions: Mapping[tuple[str, str], Suppression | None],
     invalid: Mapping[tuple[str, str], str],
 ) -> Reach:
-    """How a notification of the category ``name`` can reach the person on one channel.
+    """Returns how a notification of the category ``name`` can reach the person on one channel.
 
-    ``category`` is None if it was removed. With ``optional``, it does not count as required.
-    Both mappings are by channel and recipient. ``invalid`` says why a message cannot be built.
+    ``category`` is None if it was removed from the configuration. People cannot switch off a
+    required category, but ``optional`` makes it count as an ordinary one. ``suppressions`` and
+    ``invalid`` are keyed by channel and recipient; ``invalid`` says why a message cannot be built.
     """
     recipients = person.recipients(channel)
     choice = effective_choice(category, name, channel, person, tenant, optional=optional)

@@ -1,4 +1,10 @@
-"""Chooses the version of a template that renders a run, and keeps slow work off the event loop."""
+"""Renders a workflow's messages with a suitable template version, without blocking the worker.
+
+A run (one workflow sent to one person) can wait for days, and its template may be edited meanwhile
+so that the run's variables no longer fit. The router therefore renders messages and evaluates
+conditions through ``Renderer``, which uses the newest version that works. Work on large variables
+or large HTML is done in a thread, to keep the worker's event loop responsive.
+"""
 
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,9 +26,9 @@ from notify.workflows.messages import MessageBuilder, Rendered
 from notify.workflows.workflows import Workflows
 
 _T = TypeVar("_T")
-# Variables of this many characters take about a millisecond at most.
+# Variables of up to this many characters are rendered on the event loop, in about 1 ms at most.
 _MAX_ON_LOOP: Final = 1000
-# So does HTML of this many characters, which is parsed again for each message.
+# The same limit for a template's HTML, which is parsed again for each message.
 _MAX_HTML_ON_LOOP: Final = 4000
 
 
@@ -35,7 +41,8 @@ class Renderer:
     def __init__(self, workflows: Workflows, settings: Settings) -> None:
         self._workflows = workflows
         self._settings = settings
-        # Each further thread that computes would take a further share of the loop's time.
+        # Only one thread renders at a time, since each one competes with the event loop for the
+        # GIL.
         self._computing = Lock()
 
     def versions(self, evaluation: Evaluation, *, for_digest: bool = False) -> Iterator[Template]:
@@ -49,7 +56,9 @@ class Renderer:
         return self._compute(items, lambda: [template.accepts(each) for each in items])
 
     def newest_fitting(self, evaluation: Evaluation, *, for_digest: bool) -> Template | None:
-        """The newest version that accepts the run's variables, and those of all its items."""
+        """Returns the newest version that accepts the run's variables, or all of a digest's
+        items.
+        """
         versions = self.versions(evaluation, for_digest=for_digest)
         return next((each for each in versions if all(self.fits(each, evaluation.items))), None)
 

@@ -1,10 +1,17 @@
-"""The router: evaluates a run, and publishes the messages of its next step.
+"""The router: the part of a worker that takes a workflow through its steps for one person.
 
-An evaluation is safe to repeat at any point. A step is fixed in Redis before its messages are
-published, and the history names a message only after RabbitMQ has confirmed it. An evaluation that
-finds a fixed step whose messages are not in the history publishes them again, with the same ids.
+One workflow sent to one person is called a run. A run is a queued notification, and each time it
+arrives, the router evaluates it: it reads the person and the run's progress from Redis, asks
+``routing`` what to do, and publishes the messages (email, SMS and so on) of the next step. The run
+then ends, or waits in a delay queue to see whether it must fall back to a further step.
 
-A broadcast is evaluated like a run, and publishes its next page of runs instead: see ``fan_out``.
+An evaluation is safe to repeat at any point. A step is *fixed*, that is stored in Redis with its
+message ids and recipients, before its messages are published. The run's history names a message
+only after RabbitMQ has confirmed it. An evaluation that finds a fixed step whose messages are not
+in the history publishes them again, with the same ids.
+
+The router also evaluates digests, which combine several runs into one (see ``digests``), and
+broadcasts, which publish a run for each of many people (see ``fan_out``).
 """
 
 import threading
@@ -74,7 +81,8 @@ if TYPE_CHECKING:
 
 RunOutcome = Continuing | Waiting | Routed | PermanentFailure
 _NOT_STARTED: Final = RunState()
-# How often, and how long, a run waits for its files, which may come with another run.
+# How often, and how long, a run waits for its version of the template to be stored. A publisher
+# attaches the template's files to only some of its runs, so another run may bring them.
 _WAITS_FOR_FILES: Final = 2
 _WAIT_FOR_FILES: Final = timedelta(seconds=2)
 
@@ -82,7 +90,8 @@ _WAIT_FOR_FILES: Final = timedelta(seconds=2)
 class Reads:
     """The Redis reads that an evaluation needs, available once ``commands`` have been executed.
 
-    They share the round trip of the run's claim. A new run has neither steps nor a history to read.
+    The worker sends them in the same round trip in which it claims (locks) the run. A new run has
+    neither steps nor a history to read.
     """
 
     def __init__(self, run: Notification, stores: Stores, *, is_new: bool) -> None:
@@ -91,7 +100,8 @@ class Reads:
         self.wording_read = (
             stores.wording.get_command(run.tenant, run.template or "") if run.tenant else None
         )
-        # After a crash, the stored answers of conditions count even if they would now differ.
+        # A run with conditions reads its state even if it seems new, because results that were
+        # stored before a crash must be used, even if the conditions would now give others.
         self.state_read = (
             None if is_new and not run.conditional else stores.runs.get_command(run.id)
         )
@@ -166,7 +176,10 @@ class Router:
         return self.settings.channel(PERSON).send.retention
 
     def start_keeping_versions(self) -> None:
-        """Stores the current workflows in the background. Runs do that too, so this may fail."""
+        """Starts a thread that stores the current version of each workflow in Redis.
+
+        A failure is ignored, because evaluating a run also stores the version that it uses.
+        """
 
         def keep() -> None:
             with suppress(LedgerUnavailable):
@@ -175,6 +188,7 @@ class Router:
         threading.Thread(target=keep, name="workflows", daemon=True).start()
 
     def reads(self, run: Notification, *, is_new: bool = False) -> Reads:
+        """Returns the reads for a run without executing them, so that the caller can batch them."""
         return Reads(run, self._stores, is_new=is_new)
 
     def read(self, run: Notification) -> Reads:
@@ -206,7 +220,8 @@ class Router:
                 return missed, events
             if refusal := self._frequency.admit(evaluation, self._retention):
                 return refusal, events
-            if evaluation.run.kind is not Kind.DIGEST:  # its items have sent these
+            # A digest skips the ``always`` messages, because each of its items has sent them.
+            if evaluation.run.kind is not Kind.DIGEST:
                 is_new = evaluation.workflow.always and not evaluation.state.messages
                 if is_new and (held := until_its_turn(evaluation, self._stores, for_always=True)):
                     return held, events
@@ -217,20 +232,22 @@ class Router:
             outcome = outcome or self._take_steps(evaluation)
             has_ended = not isinstance(outcome, Waiting)
             self._frequency.settle(evaluation, self._retention, has_ended=has_ended)
-        except ConditionError as error:  # that of a digest
+        # Only a digest's condition raises here. Errors in steps' conditions go to ``route``.
+        except ConditionError as error:
             return condition_failure(error.problem), events
         except (ConfigError, InvalidNotification) as error:
             return PermanentFailure(Reason.INVALID, _first_line(error)), events
         unreachable = isinstance(outcome, PermanentFailure) and outcome.reason == Reason.UNREACHABLE
-        if unreachable and self._ledger.restore.waiting:  # Redis has lost the person, for now
+        # Redis has lost data, so wait until the person is restored.
+        if unreachable and self._ledger.restore.waiting:
             return Waiting(evaluation.now), ()
         return outcome, events
 
     def unrecorded_messages(self, envelope: Envelope, reads: Reads) -> list[HistoryEntry]:
-        """Returns events for the messages that an interrupted evaluation is known to have made.
+        """Returns history events for the messages that an interrupted evaluation has published.
 
-        A run that ends without another evaluation needs them, or would seem to have sent nothing.
-        Raises ``LedgerUnavailable``.
+        A run that ends without another evaluation needs these events, or would seem to have sent
+        nothing. Only messages that Redis knows of count. Raises ``LedgerUnavailable``.
         """
         run, noted = envelope.notification, message_ids(reads.history)
         steps = filter(None, (reads.state.always, *reads.state.steps))
@@ -240,7 +257,7 @@ class Router:
 
     def _fan_out(self, envelope: Envelope) -> RunOutcome:
         broadcast = envelope.notification
-        # Without its workflow it fails once, and not once for each person.
+        # Check the workflow here, so that a missing one fails the broadcast once, and not each run.
         versions = self.workflows.versions(broadcast.template or "", [broadcast.template_version])
         channels = require_workflow(next(versions)).channels
         channels = tuple(each for each in channels if each in (broadcast.channels or channels))
@@ -275,9 +292,10 @@ class Router:
         return Plan(evaluation, self._reach(evaluation), messages)
 
     def foresee_failure(self, run: Notification) -> PermanentFailure | None:
-        """Returns how a run would end now if none of its steps can be used. Changes nothing.
+        """Returns the failure that a run would meet now because no step can be used, or else None.
 
-        A step's condition counts as true. Raises as ``preview`` does.
+        It changes nothing, and assumes that the steps' conditions are true. Raises as ``preview``
+        does.
         """
         evaluation = self.begin(Envelope(notification=run), self.read(run), [])
         if evaluation.state.current:
@@ -319,6 +337,10 @@ class Router:
             return True
 
     def begin(self, envelope: Envelope, reads: Reads, events: list[HistoryEntry]) -> Evaluation:
+        """Sets up an evaluation: loads the run's template, category and suppressed addresses.
+
+        The evaluation appends its history events to ``events``.
+        """
         run, restoring = envelope.notification, self._ledger.restore.waiting
         if run.template is None:
             raise InvalidNotification("template", "is required: it names the workflow")
@@ -326,7 +348,8 @@ class Router:
         workflow, categories = require_workflow(template), self._stores.categories
         categories.refresh(workflow.category)
         person, has_other_phone = reads.person, False
-        if run.to:  # a program in another language may have published it unchecked
+        # Validate ``to``, since another program may have published the run over AMQP unchecked.
+        if run.to:
             to = read_to(run.to, self.settings.texts.default_region)
             has_other_phone = "whatsapp" not in to and person.leaves_whatsapp(to.get("sms"))
             person = person.overlaid(to)
@@ -354,9 +377,10 @@ class Router:
         return evaluation
 
     def _keep_steps_with_content(self, evaluation: Evaluation) -> bool:
-        """Takes the steps of the version that renders the run, if the newest do not fit the run.
+        """Switches to an earlier template version's steps if the newest steps do not fit the run.
 
-        They may need content or test variables that the run lacks. Returns whether it did.
+        The newest steps may need content, or test variables, that the run's version lacks. Returns
+        whether it switched.
         """
         if all(each == evaluation.template.version for each in evaluation.accepted):
             return False
@@ -380,13 +404,13 @@ class Router:
         evaluation.suppressions = dict(zip(addresses, own, strict=True))
 
     def _would_send(self, evaluation: Evaluation) -> bool:
-        """Whether any channel is left by the person's addresses and choices, and the conditions."""
+        """Whether the person's addresses and preferences, and the conditions, leave any channel."""
         for number in undecided_steps(evaluation):
             decide_step(evaluation, number, self.renderer)
         return any(each.recipients for each in self._reach(evaluation).values())
 
     def _send_always(self, evaluation: Evaluation) -> None:
-        """Publishes the workflow's ``always`` messages, which are outside the steps."""
+        """Publishes the workflow's ``always`` messages, which go out whatever the steps do."""
         channels, built = untried(evaluation.workflow.always, evaluation.state), None
         while channels and not evaluation.state.always:
             reach = self._reach(evaluation)
@@ -404,6 +428,7 @@ class Router:
             self._publish_step(evaluation, evaluation.state.always, built)
 
     def _take_steps(self, evaluation: Evaluation) -> RunOutcome:
+        """Carries out the decisions of ``route`` until the run has to wait or ends."""
         if evaluation.digest and self._keep_steps_with_content(evaluation):
             self._read_suppressions(evaluation)
         (states, flooded), reach = self._resume(evaluation), self._reach(evaluation)
@@ -466,8 +491,11 @@ class Router:
                 reach = self._reach(evaluation)
 
     def _resume(self, evaluation: Evaluation) -> tuple[Mapping[str, State], bool]:
-        """Completes the publishing of the current step. Returns the status of its messages, and
-        whether a throttle has capped one."""
+        """Publishes whatever an interrupted evaluation has left unpublished of the fixed steps.
+
+        Returns the states of the current step's messages, and whether the limit on messages to one
+        recipient has stopped any of them.
+        """
         step = evaluation.state.current
         for each in evaluation.state.steps:
             self._publish_step(evaluation, each)
@@ -479,20 +507,26 @@ class Router:
         for id, record in own.items():
             state = derive_state(StatusEvidence(ledger=record.progress))
             abandoned = record.lease_until is not None and record.lease_until < evaluation.now
-            # A reopened run publishes a lost message again, and any other may still turn up.
+            # A lost message counts as waiting until the step ends: a resubmitted run publishes it
+            # again, and otherwise it may still turn up.
             step_end = (step.ends_at or 0) + CLOCK_TOLERANCE
             may_return = record.is_lost and evaluation.now.timestamp() < step_end
             states[id] = State.WAITING if abandoned or may_return or state is None else state
-        # Also after its replay, which no longer expires with the step.
+        # Search all attempts, so that a message counts as stopped by the limit even after an
+        # operator has replayed it. The replay no longer expires with the step.
         return states, any(e.get("code") == FLOOD for each in own.values() for e in each.attempts)
 
     def _is_unlisted(self, evaluation: Evaluation) -> bool:
+        """Whether the site has an allowlist that admits none of the current step's recipients."""
         allowlist, step, key = self._allowlist, evaluation.state.current, evaluation.person.key
         if allowlist is None or step is None:
             return False
         return not any(allowlist.allows(channel, to, key) for channel, to in step.messages.values())
 
     def _reach(self, evaluation: Evaluation) -> dict[str, Reach]:
+        """Returns for each of the workflow's channels the usable recipients, or why there
+        are none.
+        """
         name = evaluation.workflow.category
         reach = {
             channel: reach_on(
@@ -562,7 +596,8 @@ class Router:
             return
         messages = built or self._build(evaluation, step)
         if evaluation.envelope.generation > 1:
-            # Only its claim drops the copy of a message, and a channel may forget that sooner.
+            # This run was replayed or resubmitted. Do not republish a message whose id its channel
+            # may have forgotten, because the duplicate would then be sent.
             age, made = (
                 evaluation.now.timestamp() - step.started_at,
                 message_ids(evaluation.history),
@@ -593,10 +628,10 @@ def _message_events(step: FixedStep) -> list[HistoryEvent]:
 
 
 def _apply_lifetime(evaluation: Evaluation) -> None:
-    """Sets a run's ``expires_at`` from the template, if that was not done at intake.
+    """Sets a run's ``expires_at`` from the template's lifetime, if the run has none yet.
 
-    This concerns a run that has a ``local_time``, has come over AMQP, or joins none of its
-    workflow's digests.
+    It is normally set when the run is accepted. That is not so for a run that has a ``local_time``,
+    has come over AMQP, or turns out to join none of its workflow's digests.
     """
     run, lifetime = evaluation.run, evaluation.template.lifetime
     if lifetime is None or run.expires_at:
@@ -616,7 +651,10 @@ def _new_step(
     reach: Mapping[str, Reach],
     events: Sequence[HistoryEvent],
 ) -> FixedStep:
-    """A step for the usable recipients on these channels. Its lists compare equal after JSON."""
+    """Returns a step with a message for each usable recipient on these channels.
+
+    It uses lists instead of tuples, so that it equals its copy that Redis returns as JSON.
+    """
     messages = {
         message_id(evaluation.run.id, channel, hash_recipient(channel, recipient)): [
             channel,

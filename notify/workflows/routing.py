@@ -1,4 +1,12 @@
-"""Decides what a run does next: finish, wait, or send a step. Pure: the time is an argument."""
+"""Decides what a workflow does next for one person: finish, wait, or send a step.
+
+A run (one workflow sent to one person) tries the workflow's steps in order. A step sends messages
+on some channels, and may then wait ``until`` one is sent, delivered or read. If that does not
+happen in time, or the messages fail, the run falls back to the next step that has a usable channel.
+
+The router gathers a ``Situation``, calls ``route``, and carries out the decision. This module does
+no I/O, and gets the time as an argument.
+"""
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -30,7 +38,7 @@ _TIMEOUTS: Final = {
 
 
 class Reach(NamedTuple):
-    """The usable recipients on one channel, or the obstacle and its explanation."""
+    """The person's usable addresses on one channel, or the obstacle and its explanation if none."""
 
     recipients: Sequence[str] = ()
     obstacle: Cause = Cause.NO_ADDRESS
@@ -53,14 +61,17 @@ class Situation:
     now: datetime
     messages: Mapping[str, State] = field(default_factory=dict)
     flooded: bool = False
-    """Whether the recipient's throttle has capped any of the current step's messages."""
+    """Whether the limit on messages to one recipient has stopped any of the step's messages."""
     unlisted: bool = False
     """Whether the site's allowlist has none of the current step's recipients."""
     quiet: tuple[str, ...] = ()
     zone: tzinfo = UTC
     expires_at: datetime | None = None
     undecided: Sequence[int] = ()
-    """The steps whose conditions have no answer yet. ``reach`` reflects the false ones."""
+    """The indexes of the steps with unevaluated conditions.
+
+    A step whose condition is known to be false has no recipients in ``reach``.
+    """
     condition_errors: Mapping[int, str] = field(default_factory=dict)
     """The steps whose conditions cannot be evaluated, and why."""
 
@@ -69,7 +80,8 @@ class Situation:
 class Send:
     """The decision to take the step with this index.
 
-    Its messages expire with it if a later step could be used.
+    With ``expires``, its unsent messages expire when its wait ends, because a later step can then
+    take over.
     """
 
     number: int
@@ -84,12 +96,17 @@ class Ask:
 
 
 class RoutingDecision(NamedTuple):
+    """What the run does next, and the events to add to its history."""
+
     action: Send | Ask | Waiting | Routed | PermanentFailure
     events: Sequence[HistoryEvent] = ()
 
 
 def route(situation: Situation) -> RoutingDecision:
-    """Judges the step in progress, and chooses the next one if it has not reached the person."""
+    """Decides whether the current step has reached the person, needs more time, or has failed.
+
+    If it has failed, or the run has taken no step yet, this chooses the next step.
+    """
     step = situation.state.current
     if step is None:
         return _next_step(situation, [])
@@ -133,7 +150,7 @@ def route(situation: Situation) -> RoutingDecision:
 def passed_over(
     step: int, channels: Iterable[str], reach: Mapping[str, Reach]
 ) -> Iterator[HistoryEvent]:
-    """Yields an event for each of the channels that cannot be used."""
+    """Yields a history event for each of the channels that cannot be used."""
     for channel in channels:
         recipients, cause, why, _ = reach[channel]
         if not recipients:
@@ -144,7 +161,7 @@ def passed_over(
 def untried(channels: Iterable[str], state: RunState) -> list[str]:
     """Returns the given channels that no step of the run has used or skipped.
 
-    A workflow may have been edited since, so the numbers of earlier steps mean nothing.
+    Progress is tracked by channel, because an edit of the workflow can renumber its steps.
     """
     tried = {channel for channel, _ in state.messages.values()}
     events = (event for step in state.steps for event in step.history)
@@ -153,14 +170,14 @@ def untried(channels: Iterable[str], state: RunState) -> list[str]:
 
 
 def deferral(until: datetime, zone: tzinfo, now: datetime) -> HistoryEvent:
-    """The event of a run that waits for the end of quiet hours."""
+    """Returns the history event of a run that waits for the end of quiet hours."""
     return HistoryEvent(
         HistoryKind.DEFERRED, deferral_text(until, zone, now), until.isoformat(), Cause.QUIET_HOURS
     )
 
 
 def condition_failure(problem: str) -> PermanentFailure:
-    """The end of a run that has come to a condition which cannot be evaluated."""
+    """Returns the failure of a run that needs a condition which cannot be evaluated."""
     return PermanentFailure(Reason.INVALID, problem, cause=Cause.CONDITION_ERROR)
 
 
@@ -191,7 +208,8 @@ def _reached_late(run: RunState) -> HistoryEvent | None:
 def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecision:
     """Chooses the first step that has a usable channel which the run has not tried.
 
-    A step that waits for the inbox item to be read is taken even without one, and then only waits.
+    A step that waits for the in-app inbox item to be read is taken even if it has no usable
+    channel. It then sends nothing, and only waits.
     """
     steps, reach, now = situation.workflow.steps, situation.reach, situation.now
     is_expired = situation.expires_at is not None and now >= situation.expires_at
@@ -244,9 +262,10 @@ def _inbox_ids(state: RunState) -> list[str]:
 
 
 def _is_sent_or_reported(situation: Situation) -> bool:
-    """Whether a message of the run has gone out, or will have a dead letter of its own.
+    """Whether a message of the run has gone out, or its failure will be reported separately.
 
-    A message that expires with its step has none, so the run must not end as if all were well.
+    A failed message normally becomes a dead letter, which operators see. A message that expires
+    with its step does not, so the run itself must then report the failure.
     """
     step = situation.state.current
     if step is None:
@@ -258,7 +277,7 @@ def _is_sent_or_reported(situation: Situation) -> bool:
 
 
 def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
-    """How a run ends when none of its remaining steps can be used."""
+    """Returns how a run ends when none of its remaining steps can be used."""
     if _is_sent_or_reported(situation):
         return Routed()
     workflow, reach, state = situation.workflow, situation.reach, situation.state
@@ -269,7 +288,8 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     if excluded and not of_steps and state.current is None:
         if state.always:
             return Routed()
-        if not channels or len(blocked) < len(channels):  # a digest's items have used the others
+        # The usable ``always`` channels, if any, were served by this digest's items.
+        if not channels or len(blocked) < len(channels):
             return Skipped(Reason.EXCLUDED, _describe(excluded))
     obstacles = {each.obstacle: each.why for each in reversed(blocked.values())}
     detail = _describe(blocked)

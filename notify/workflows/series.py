@@ -1,4 +1,11 @@
-"""Keeps the order of a sequence's steps for one recipient, when several are released together."""
+"""Keeps the steps of a sequence in order for one recipient, when several are released together.
+
+A sequence is a series of timed notifications, such as three reminders. Its plan in Redis lists the
+steps and their times, and each step is sent as a run of a workflow. After a delay, such as quiet
+hours or an outage, several steps can become due at once, and parallel workers could send them in
+any order. Before a run sends its first messages, the router therefore asks here whether it must
+wait for an earlier step.
+"""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -18,17 +25,18 @@ from notify.stores.ledger import LedgerEntry
 from notify.stores.ledger.cancellations import AcceptedAs, selectors
 from notify.workflows.evaluation import Evaluation
 
-# A step stops waiting so long before it would expire or be given up.
+# A step stops waiting for earlier ones this long before it would expire or be given up.
 _LAST_CHANCE: Final = timedelta(minutes=1)
 _LONGEST_PAUSE: Final = 300.0
 _UNFINISHED: Final = (*PENDING_STATES, State.SENDING)
 
 
 def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) -> Waiting | None:
-    """Holds a step until its recipient's earlier step has had its first attempt, or has ended.
+    """Returns a wait if an earlier step to the same recipient has yet to make its first attempt.
 
-    A workflow's ``always`` messages ignore quiet hours, so they only follow those of the earlier
-    step, if it has any. Raises ``Unavailable``.
+    Returns None if the run may send. ``for_always`` asks on behalf of the workflow's ``always``
+    messages. These ignore quiet hours, so they wait only for the earlier step's ``always``
+    messages, if it has any. Raises ``Unavailable``.
     """
     run, now = evaluation.run, evaluation.now
     labels = InternalLabels(run.labels)
@@ -63,7 +71,8 @@ def _has_begun(
     """Whether a step's first messages were attempted. None if it is not going to send any."""
     ledger, id = stores.ledger, plan.step_id(step)
     own = run_id(id, evaluation.person.key) if step.topic else id
-    # A claim replaces the note with a record, so the note must be read first.
+    # A queued id has a note in Redis, which a worker replaces with a ledger entry when it takes the
+    # notification. Read the note first, or both could be missed.
     is_noted, records = ledger.has_note(id), ledger.records({id, own})
     if (record := records.get(own)) is None:
         return False if (_is_unfinished(records[id]) if id in records else is_noted) else None
@@ -81,7 +90,7 @@ def _has_begun(
 def _is_stopped(
     plan: SequencePlan, step: PlannedStep, evaluation: Evaluation, stores: Stores
 ) -> bool:
-    """Whether a step has expired or is cancelled, which a waiting run notices only much later."""
+    """Whether a step has expired or is cancelled. Its own waiting run notices that much later."""
     if step.expires_at and step.expires_at <= evaluation.now:
         return True
     id = plan.step_id(step)
@@ -93,7 +102,10 @@ def _is_stopped(
 def _were_attempted(
     ids: Sequence[str], since: datetime, now: datetime, stores: Stores
 ) -> bool | None:
-    """None without messages. One that is older than its channel's memory counts as attempted."""
+    """Whether all these messages were attempted, or None if there are no messages.
+
+    A message counts as attempted if it is so old that Redis has forgotten its id.
+    """
     age, retention = (now - since).total_seconds(), stores.settings.retention
     known = [each for each in ids if age < retention(message_channel(each))]
     records = stores.ledger.records(known)

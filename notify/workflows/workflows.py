@@ -1,4 +1,11 @@
-"""A worker's workflows: the current files, which may be edited, and their earlier versions."""
+"""Loads the workflow templates for a worker, both the current files and their earlier versions.
+
+A run (one workflow sent to one person) can wait for days, and the template's files may be edited,
+broken or removed meanwhile. So each version that a worker sees is stored in Redis, and a run can
+fall back to the version with which it was accepted. The router asks ``Workflows`` for the versions
+to try. The files are read again when they are needed, at most about once a second, so an edit needs
+no restart.
+"""
 
 import logging
 import time
@@ -22,7 +29,7 @@ log = logging.getLogger(__name__)
 
 _K = TypeVar("_K")
 _T = TypeVar("_T")
-# A version is stored again this often, because Redis may have lost it.
+# Seconds after which a version is stored again, because Redis may have lost it.
 _STORE_AGAIN_AFTER: Final = 60.0
 _MAX_REMEMBERED: Final = 1000
 _MAX_EARLIER: Final = 32
@@ -91,25 +98,34 @@ class Workflows:
             raise folder.error.with_traceback(None)
 
     def last_category(self, name: str) -> str | None:
-        """The category in the last valid files that this worker has read, unless they are gone."""
+        """Returns the workflow's preference category in the last valid files that this worker read.
+
+        Returns None if the files have been removed, or were never valid.
+        """
         folder = self._folders.get(name)
         return require_workflow(folder.template).category if folder and folder.template else None
 
     def keep(self, version: str, packed: str) -> None:
-        """Stores the files that a publisher has sent with a run, if they are that version."""
+        """Stores the template files that came with a run, if they really are that ``version``."""
         if self._is_due(version, None) and in_thread(unpack, packed, version) is not None:
             self._keep(version, packed, None)
 
     def keep_all(self) -> None:
-        """Stores every workflow, for the runs whose publishers do not send the files. It blocks."""
+        """Stores every workflow in Redis, for runs that come without their files. This call
+        blocks.
+        """
         found = {n: read_sources(self._directory / n) for n in Templates(self._directory).names()}
-        # They are not compiled. One that is invalid is passed over if a run ever needs it.
+        # The files are stored without being compiled. An invalid version is skipped if a run needs
+        # it.
         workflows = {name: each for name, each in found.items() if each and WORKFLOW in each}
         if not self._read_only:
             self._store.keep_all((version_of(e), pack(e), name) for name, e in workflows.items())
 
     def _folder(self, name: str, accepted: Collection[str | None]) -> _Folder:
-        """Reads the files once a second, and at once for a version that is new to this worker."""
+        """Returns a template's folder, read again if the last read is over a second old.
+
+        It is also read at once if ``accepted`` has a version that is new to this worker.
+        """
         folder = self._folders.get(name)
         if folder is None or not _is_fresh(folder, accepted):
             with self._reading:

@@ -1,9 +1,12 @@
-"""The entry point for sending: every front end describes a notification as a ``SendRequest``.
+"""Validates requests to send a notification, and accepts them for delivery.
 
-``build`` turns a request into a notification, and ``prepare`` checks that against the
-configuration. Neither needs a server. Requests made with an API key enter through
-``keyed_requests`` or ``finished_accepting``, and pass ``accepting`` and ``publishing``. Those need
-Redis and RabbitMQ, and are therefore not imported here.
+Every front end, such as the HTTP API, the command line or the Python client, describes what to send
+as a ``SendRequest``. ``build`` turns a request into a notification, and ``prepare`` checks that
+notification against the configuration. Neither needs a server.
+
+A request made with an API key enters through ``keyed_requests``, or through ``finished_accepting``
+if it is a complete MIME email. It then passes ``accepting`` (duplicates and rate limits) and
+``publishing``. Those modules need Redis and RabbitMQ, and are therefore not imported here.
 """
 
 from notify.intake.building import build, prepare

@@ -1,6 +1,14 @@
-"""Accepts requests made with an API key: permissions, idempotency, rate, publish or schedule.
+"""Accepts requests to send: checks permissions, duplicates and rate, then publishes or schedules.
 
-``submit`` makes the checks that need no server. ``accept`` does the rest, and blocks.
+This takes two steps. ``submit`` makes the checks that need no server, and returns a ``Submission``.
+``accept`` blocks: it reserves the request's id in Redis, takes tokens from the API key's rate
+limit, and publishes the notification to RabbitMQ, or stores a one-off schedule if ``send_at`` is in
+the future.
+
+The id is an idempotency key. For each accepted id, Redis keeps a *note* (an ``Admission``) with the
+request's hashes until a worker takes the notification. The same request with that id is a *repeat*,
+which succeeds without a second delivery. A different request with that id is refused. ``IdUse``
+lists what Redis can report about an id.
 """
 
 import math
@@ -56,7 +64,8 @@ _ENDED: Final = {
 }
 _WITHOUT_MESSAGE: Final = (IdUse.LOST, IdUse.FAILED, IdUse.UNKNOWN)
 _INCOMPLETE: Final = (IdUse.ROUTED, IdUse.INCOMPLETE)
-# Seconds for which the ids of test keys are remembered. No rate limits how many there are.
+# Seconds for which the ids of test keys, which send nothing, are remembered. The time is short
+# because no rate limit bounds the number of those ids.
 _TEST_RETENTION: Final = 3600.0
 
 
@@ -70,16 +79,16 @@ class OnceScheduler(Protocol):
         """
 
     def plan_lost(self, request: SendRequest | None, built: Notification) -> Any:
-        """Like ``plan_once``, if Redis has lost the id's schedule, and otherwise returns None.
+        """Like ``plan_once``, for a repeat whose original schedule Redis has lost.
 
-        Also raises ``IdReused`` and ``LedgerUnavailable``.
+        Returns None for any other id. Also raises ``IdReused`` and ``LedgerUnavailable``.
         """
 
     def put_all_once(self, planned: Sequence[tuple[Any, datetime]]) -> Sequence[IdReused | None]:
         """Stores one-off schedules with their times of acceptance. Raises ``LedgerUnavailable``."""
 
     def end_if_cancelled(self, ids: Sequence[str]) -> None:
-        """Ends the stored ones that a cancellation covers. Raises ``LedgerUnavailable``."""
+        """Ends these ids' schedules if a cancellation covers them. Raises ``LedgerUnavailable``."""
 
     def wait_for_disk(self) -> None:
         """Waits until all stored schedules are durable. Raises ``LedgerUnavailable``."""
@@ -95,11 +104,12 @@ class _Overdue(InvalidNotification):
 
 @dataclass(kw_only=True, slots=True)
 class Submission:
-    """An authorized request. ``accept`` sets ``use``, and ``error`` if it fails.
+    """An authorized request on its way through ``accept``, and its result.
 
-    ``error`` is set from the start if the request is invalid now, but may repeat one that was
-    accepted earlier: its time has passed, or its template has changed. ``notification`` is None if
-    it could not be built. ``schedule`` is set if it is for later.
+    ``accept`` sets ``use`` to the earlier use of the id, and sets ``error`` if the request fails.
+    ``submit`` may have set ``error`` already, for a request that is invalid now but may repeat one
+    that was accepted earlier: its time has passed, or its template has changed. ``notification`` is
+    None if it could not be built. ``schedule`` is set if the request is for a later time.
     """
 
     admission: Admission
@@ -109,7 +119,7 @@ class Submission:
     """The request, if it has a ``send_at``."""
     zone: str | None = None
     other_hash: str = ""
-    """Another request hash, under which a finished email may have been accepted."""
+    """A second request hash, under which the same MIME email may have been accepted earlier."""
     use: IdUse = IdUse.NEW
     error: NotifyError | None = None
     current: State | None = None
@@ -136,7 +146,7 @@ class Submission:
     @property
     def refusal(self) -> NotifyError | None:
         """The error that the caller gets, if any."""
-        if self.use in _INCOMPLETE:  # its descendants are still lost
+        if self.use in _INCOMPLETE:  # the repeat was needed to replace lost messages
             return self.error
         # What was accepted before stays accepted, even if its repeat could not be published.
         return None if self.use in (*_ENDED, IdUse.ACCEPTED, IdUse.CLAIMED) else self.error
@@ -163,10 +173,10 @@ def submit(
     trace: str | None = None,
     written_at: datetime | None = None,
 ) -> Submission:
-    """Checks a request against its key and the configuration, and renders its template.
+    """Checks a request against its API key and the configuration, and renders its template.
 
-    If the caller has kept the request since ``written_at``, a ``send_at`` that has passed since
-    then means now.
+    ``written_at`` is when the caller created the request, if it has waited since then, as in an
+    outbox. A ``send_at`` that has passed during that wait means "now", and is not refused.
 
     Raises ``NotAllowed``, ``InvalidNotification``, and ``ConfigError`` for a broken channel.
     """
@@ -187,9 +197,10 @@ def submit_authorized(
     trace: str | None = None,
     written_at: datetime | None = None,
 ) -> Submission:
-    """Like ``submit``, for what ``authorize`` has returned, or an operator's normalized request.
+    """Like ``submit``, for a request that needs no check of permissions.
 
-    It is accepted as of ``now``.
+    The request comes from ``authorize``, or is an operator's request, which is already normalized
+    and has no ``key``. ``now`` becomes its time of acceptance.
     """
     request_hash = request.hash(request.recipient)
     admit = partial(
@@ -253,7 +264,11 @@ def submit_authorized(
 def _may_be_late(
     request: SendRequest, built: Notification, written_at: datetime | None, now: datetime
 ) -> bool:
-    """Whether ``send_at`` was valid when written, and the template's lifetime since then lasts."""
+    """Whether a request whose ``send_at`` has passed is accepted anyway.
+
+    It is if ``send_at`` was valid at ``written_at``, and the template's lifetime, counted from
+    ``send_at``, has not run out.
+    """
     if written_at is None or request.send_at is None or request.has_passed(min(written_at, now)):
         return False
     return built.lifetime is None or now - request.send_at < built.lifetime
@@ -269,12 +284,15 @@ def accept(
     rate_limited: bool = True,
     waits: bool = True,
 ) -> Allowance | None:
-    """Publishes or schedules the submissions; afterwards each has its ``state``.
+    """Publishes or schedules the submissions. Afterwards, each one's ``state`` has its result.
 
-    As many are accepted, in order, as the key's rate allows; duplicates do not count. Returns what
-    is left of the rate, or None if none applies. A test key's ids are remembered apart from live
-    ones, and nothing else happens for it. An operator has no key. Unless it ``waits``, schedules
-    are safe only after the caller's own ``wait_for_disk``, which a repeat needs too.
+    They are accepted in order, as far as the key's rate limit allows; duplicates do not count
+    against it. Returns what is left of the limit, or None if no limit applies. ``key`` is None for
+    an operator. For a test key, nothing is published or scheduled, and the ids are remembered apart
+    from live ones.
+
+    If ``waits`` is false, the schedules are durable only after the caller has called
+    ``wait_for_disk``, which it must do for repeats too.
     """
     if is_test := key is not None and key.test:
         admissions = admissions.for_test_keys
@@ -304,18 +322,20 @@ def accept_together(
     *,
     per_token: int,
 ) -> Allowance | None:
-    """Like ``accept``, for the recipients of one finished email, who share one reply.
+    """Like ``accept``, for the recipients of one MIME email, which get one response together.
 
-    If one of them is refused, nothing is published. The first id is reserved first, so two emails
-    that race for an id cannot each win some recipients. A token of the key's rate pays for
-    ``per_token`` new recipients.
+    If any of them is refused, nothing is published. The first recipient's id is reserved before the
+    others, so two emails that race for an id cannot each win some recipients. One token of the
+    key's rate limit pays for ``per_token`` new recipients.
     """
     if key.test:
         admissions = admissions.for_test_keys
     first, others = submissions[0], submissions[1:]
     new, repeats, _ = _reserve([first], admissions)
     if first.use is IdUse.CANCELLED and InternalLabels(first.admission.labels).first_id:
-        for each in others:  # Those that an outage has left out would be too young for it.
+        # A cancellation covers only what was accepted before it. So recipients that an outage left
+        # out of the original request would escape it if they were published now.
+        for each in others:
             each.use = IdUse.CANCELLED
         return None
     if others and not first.refusal:
@@ -338,10 +358,11 @@ def accept_together(
 def _reserve(
     submissions: Sequence[Submission], admissions: Admissions
 ) -> tuple[list[Submission], list[Submission], list[tuple[Submission, Submission]]]:
-    """Reserves the ids, and groups the submissions by the work that remains.
+    """Reserves the ids in Redis, and groups the submissions by the work that remains.
 
-    Returns the submissions that are not known to be stored; the repeats to publish or schedule
-    again; and the repeats within this call, each with the first submission, whose result it shares.
+    Returns three lists: the submissions that are not known to be accepted already; the repeats to
+    publish or schedule again; and the repeats of another submission in this same call, each paired
+    with that submission, whose result it shares.
     """
     first: dict[str, Submission] = {}
     new, repeats, followers = [], [], []
@@ -364,10 +385,12 @@ def _reserve(
             if each.notification is not None:
                 repeats.append(each)
         elif each.error is not None or use in (IdUse.CLAIMED, IdUse.CANCELLED):
-            # A new copy of a cancelled notification would be too young for the cancellation.
+            # A cancelled notification is not published again: the new copy would be newer than the
+            # cancellation, and would escape it.
             continue
         elif use == IdUse.ACCEPTED:
-            # The worker drops the second copy. So no note in Redis can lose a notification.
+            # Publish the repeat anyway, in case the first message was lost although its note
+            # exists. If both arrive, the worker drops the second.
             may_be_lost = each.schedule is not None and admissions.may_outlast_schedules
             if each.admission.send_at is None or may_be_lost:
                 repeats.append(each)
@@ -380,9 +403,9 @@ def _reserve(
 
 
 def _is_planned_again(repeat: Submission, scheduler: OnceScheduler) -> bool:
-    """Gives the repeat of a lost ``send_at`` a schedule, even if that is overdue.
+    """Builds a new schedule for a repeat whose schedule was lost, even if its time has passed.
 
-    Returns False if the repeat is refused.
+    Returns False if the repeat is refused, and True otherwise, also if it needs no schedule.
     """
     if repeat.use is IdUse.LOST and repeat.notification and repeat.schedule is None:
         try:
@@ -400,7 +423,8 @@ def _is_planned_again(repeat: Submission, scheduler: OnceScheduler) -> bool:
 def _backdate(repeats: Sequence[Submission], admissions: Admissions) -> None:
     """Gives each repeated notification the time at which the original was accepted.
 
-    The first copy may be lost. A younger one would escape its cancellations and erasures.
+    The first copy may be lost, so the repeat may be the one that is sent. With a later time, it
+    would escape the cancellations and erasures that were made in between.
     """
     notes = admissions.notes(each.id for each in repeats) if repeats else {}
     for each in repeats:
@@ -425,7 +449,10 @@ def _with_first_instant(submission: Submission, zone: str, admissions: Admission
 
 
 def _with_other_hash(submission: Submission, admissions: Admissions) -> IdUse:
-    """Checks an id conflict again with ``other_hash``, which a worker must then see too."""
+    """Checks an id conflict again with ``other_hash`` as the request's hash.
+
+    The notification gets that hash too, so that a worker also sees it as a repeat.
+    """
     submission.admission = replace(submission.admission, request_hash=submission.other_hash)
     if submission.notification:
         submission.notification.for_request(submission.other_hash)
@@ -435,7 +462,10 @@ def _with_other_hash(submission: Submission, admissions: Admissions) -> IdUse:
 def take_tokens(
     key: ApiKey, count: int, admissions: Admissions, *, as_debt: bool = False
 ) -> Allowance | None:
-    """Takes up to ``count`` tokens from the key's rate. Returns None if no rate applies."""
+    """Takes up to ``count`` tokens from the key's rate limit. Returns None if no limit applies.
+
+    With ``as_debt``, all are granted as long as one token is left, and the key owes the rest.
+    """
     if not key.rate or key.test:
         return None
     return admissions.take_from_key(f"{key.name}:{key.rate}", count, as_debt=as_debt)
@@ -453,7 +483,7 @@ def _publish(submissions: Sequence[Submission], publish: Publish) -> None:
 
 
 def _schedule(submissions: Sequence[Submission], scheduler: OnceScheduler, waits: bool) -> None:
-    """Stores one-off schedules, and perhaps waits for Redis's disk once for all of them."""
+    """Stores one-off schedules. If ``waits``, it waits once until all are on Redis's disk."""
     try:
         _put(submissions, scheduler)
         if waits and any(each.error is None for each in submissions):

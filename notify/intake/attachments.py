@@ -1,4 +1,9 @@
-"""Makes attachments of files, and checks them against the configuration."""
+"""Creates email attachments from files, and checks attachments against the configured limits.
+
+An attachment either carries its content, or refers to a file in a folder that the configuration
+declares. ``attach`` makes the second kind: the queued message has only the file's name, size and
+hash, and a worker reads the file when it sends the email.
+"""
 
 import hashlib
 from collections.abc import Sequence

@@ -1,4 +1,10 @@
-"""The checks and fields that are specific to a broadcast. Otherwise it is accepted like a run."""
+"""Adds the fields that are specific to a broadcast while its request is being accepted.
+
+A broadcast sends one workflow (a template with rules for choosing channels) to an audience: the
+subscribers of topics, and people listed by id. It is queued as a single notification, which a
+worker later expands into one *run* of the workflow for each person. Apart from the fields set here,
+it is accepted like a request for one person's run.
+"""
 
 from collections.abc import Iterable
 from datetime import datetime
@@ -25,13 +31,20 @@ def addressed_to(
 
 
 def broadcast_fields(request: SendRequest) -> dict[str, Any]:
-    """Returns the ``via`` that says when the broadcast is due."""
+    """Returns the notification's field ``via``, which records when the broadcast is due.
+
+    People who subscribe to a topic after that time are not part of the audience.
+    """
     due = request.send_at or request.created_at or site_now()
     return {"via": BroadcastOrigin(due=due).to_dict()}
 
 
 def accepted_from(key: ApiKey, broadcast: Notification, now: datetime) -> Notification:
-    """Ties a broadcast to the API key's rate limit, and moves a due time in the past to now."""
+    """Returns the broadcast as accepted with this API key at the time ``now``.
+
+    It names the key's rate limit, which the worker applies while it expands the broadcast. A due
+    time in the past becomes ``now``.
+    """
     rate = {"rate": f"{key.name}:{key.rate}"} if key.rate else {}
     via = BroadcastOrigin(due=max(now, broadcast.origin.due))
     changed = broadcast.evolve(broadcast={**broadcast.broadcast, **rate}, via=via.to_dict())

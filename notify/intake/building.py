@@ -1,4 +1,16 @@
-"""Turns a request into a notification, and checks a notification against the configuration."""
+"""Turns a caller's ``SendRequest`` into a validated ``Notification`` that is ready to publish.
+
+``build`` checks the fields and renders the template. ``prepare`` then checks the result against the
+configuration, so that the caller learns at once of a notification that could never be delivered.
+Neither needs a server.
+
+Most requests are *plain*: one message to one address. A request to the channel ``person`` is a
+*run* (one workflow, a template for several channels, sent to one person), which a worker's router
+renders later. ``runs``, ``broadcasts`` and ``events`` have the checks for the special kinds.
+
+These functions also run inside applications, whose configuration may have only part of the
+server's. Some checks therefore refuse only what is certainly wrong, and leave the rest to workers.
+"""
 
 from collections.abc import Mapping
 from dataclasses import fields
@@ -91,18 +103,20 @@ def build(
 
 
 def _is_secret(request: SendRequest, templates: "Templates | None") -> bool:
+    """Whether the request's template is marked as secret, as one with a login code is."""
     if templates is None or not isinstance(request.template, str):
         return False
-    # The router looks at a scheduled run's template anyway.
+    # A prerendered run, as from a schedule, is not checked here: the router reads its template
+    # anyway.
     is_read = request.needs_rendering or request.channel != PERSON
     return is_read and templates.is_secret(request.template)
 
 
 def _with_lifetime(built: Notification, request: SendRequest, template: "Template") -> Notification:
-    """Sets ``expires_at`` from the template's ``expires_after``, where that applies.
+    """Sets ``expires_at`` from the template's ``expires_after``, unless the request has set it.
 
-    A run with a ``local_time`` is left unchanged. Only the router knows when a ``local_time`` is
-    due.
+    Two kinds of run are left unchanged: one that will be collected into a digest (a summary of
+    several runs), and one with a ``local_time``, whose due time only the router can determine.
     """
     workflow = template.workflow if built.channel == PERSON else None
     if template.lifetime is None or built.expires_at or built.local_time:
@@ -153,14 +167,17 @@ def _render(
 
 
 def occurrence_variables(template: "Template", planned: datetime, tz: tzinfo) -> dict[str, str]:
-    """Returns the ``occurrence_*`` variables that the template declares, in local time."""
+    """Returns the ``occurrence_*`` variables, which show a scheduled send's time to a template.
+
+    They are in the time zone ``tz``. Only those that the template declares are returned.
+    """
     local = planned.astimezone(tz)
     offered = {
         "occurrence_planned": local.isoformat(),
         "occurrence_date": local.date().isoformat(),
         "occurrence_time": f"{local:%H:%M}",
-        # Templates of 0.1 may declare these. Every beat must render the same content for one id,
-        # so they say that the occurrence was on time.
+        # Templates written for release 0.1 may declare these two. Every scheduler process must
+        # render the same content for one id, so they always say that the send was on time.
         "occurrence_actual": local.isoformat(),
         "occurrence_lag": "0",
     }
@@ -174,7 +191,8 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     if its channel's file is invalid.
     """
     channel = configured_channel(notification.channel, settings)
-    # A caller has not chosen its template's expiry. A worker makes that a dead letter.
+    # Refuse only an expiry that the caller has set. If the template's lifetime has run out, the
+    # notification is published, and a worker archives it as expired.
     if notification.expired(now) and not notification.lifetime:
         raise InvalidNotification("expires_at", "is in the past")
     if notification.callback is not None:
@@ -203,7 +221,10 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
 
 
 def _within_size(notification: Notification, limit: int) -> Notification:
-    """Like ``check_size``, but drops the template's category if only that exceeds the limit."""
+    """Returns the notification if it fits the size limit, or raises ``InvalidNotification``.
+
+    The label with the template's category is dropped if that makes the notification fit.
+    """
     try:
         check_size(notification, limit)
     except InvalidNotification:
@@ -218,14 +239,21 @@ def _may_have_tenant(message: Notification) -> bool:
 
 
 def _with_tenant_label(message: Notification) -> Notification:
-    """Labels a plain message that a program has built itself, so that its record has the tenant."""
+    """Adds the tenant's label to a plain message that a program has built without ``build``.
+
+    The archived record of the message takes its tenant from that label.
+    """
     if message.kind is not Kind.PLAIN or InternalLabels(message.labels).tenant == message.tenant:
         return message
     return message.evolve(labels={**message.labels, TENANT_LABEL: message.tenant})
 
 
 def configured_channel(name: str, settings: Settings) -> ChannelSettings:
-    """Raises ``InvalidNotification`` if it has no file, and ``ConfigError`` if that is invalid."""
+    """Returns a channel's settings.
+
+    Raises ``InvalidNotification`` if the channel has no configuration file, and ``ConfigError`` if
+    that file is invalid.
+    """
     try:
         return settings.channel(name)
     except KeyError:
@@ -243,7 +271,7 @@ def check_sender(sender: str | None, settings: Settings) -> None:
 
 
 def may_have_senders(settings: Settings) -> bool:
-    """Whether the site allows any sender, as far as this configuration can tell."""
+    """Whether emails may name their own sender address, as far as this configuration can tell."""
     email = settings.channels.get("email")
     is_listed = isinstance(email, EmailSettings) and email.senders.allowed
     return bool(is_listed or settings.application.channels)

@@ -1,4 +1,9 @@
-"""Makes login codes urgent, so that neither quiet hours nor a campaign's limits hold them up."""
+"""Raises the priority of login codes to urgent, so that they arrive before they expire.
+
+At normal priority, a one-time code could be held up by the recipient's quiet hours, or by rate
+limits that a campaign has used up. A code is recognized by its template, so callers need not set
+the priority themselves.
+"""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -14,16 +19,18 @@ if TYPE_CHECKING:
 
 
 def urgent_if_code(notification: Notification, templates: "Templates | None") -> Notification:
-    """Returns a normal notification as urgent if it is a code for one recipient.
+    """Returns an urgent copy of a login code of normal priority, or else the same notification.
 
-    That is so if its template is secret, and expires after at most ``LONGEST_CODE``. Call this when
-    it is published: a key's permissions and a stored schedule concern the requested priority.
+    A notification is a code if it has one recipient, and its template is marked as secret and
+    expires after at most ``LONGEST_CODE``. One that will be collected into a digest (a summary of
+    several) is never a code. Call this just before publishing, because an API key's permissions and
+    a stored schedule must use the priority that was requested.
     """
     if notification.priority != "normal" or not InternalLabels(notification.labels).is_secret:
         return notification
     if templates is None or notification.kind not in (Kind.PLAIN, Kind.RUN):
         return notification
-    with suppress(ConfigError, InvalidNotification):  # It was removed after the rendering.
+    with suppress(ConfigError, InvalidNotification):  # The template may be gone or broken by now.
         template = templates.get(notification.template or "")
         has_digest = (
             notification.kind is Kind.RUN and template.workflow and template.workflow.digest

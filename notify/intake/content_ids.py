@@ -1,6 +1,9 @@
-"""Recognizes a rebuilt email whose embedded images have new, random Content-IDs.
+"""Hashes a MIME email in a way that ignores the Content-IDs of its embedded images.
 
-Symfony Mailer and Ruby's mail write such ids. The hash is a stored format.
+Notify compares hashes to tell a retried request from a different one with the same id. Some
+libraries, such as Symfony Mailer and Ruby's mail, choose new random Content-IDs each time they
+build an email, which would make a retry look different. The hashes are stored, so the way they are
+computed must never change.
 """
 
 import hashlib
@@ -15,9 +18,9 @@ _SIGNATURE: Final = re.compile(r"application/(x-)?(pkcs7|pgp)-signature")
 
 
 def hash_without_content_ids(message: str) -> str | None:
-    """Hashes the subject and the parts, with each reference to a part replaced by its position.
+    """Hashes an email's subject and parts, with each ``cid:`` link replaced by its part's position.
 
-    Returns None if the message has no such reference.
+    Returns None if the message has no such link.
     """
     parts = mime.parts(message)
     ids = (mime.first_value(each.headers, "content-id").strip("<>") for each in parts)
@@ -45,5 +48,8 @@ def hash_without_content_ids(message: str) -> str | None:
 
 
 def request_hash(email_hash: str, identity: str) -> str:
-    """Returns the request hash for the recipient with this canonical address."""
+    """Combines an email's hash with one recipient's canonical address, ``identity``.
+
+    The result identifies the request for that recipient.
+    """
     return hashlib.sha256(f"{email_hash} {identity}".encode()).hexdigest()[:16]

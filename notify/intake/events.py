@@ -1,6 +1,9 @@
-"""The checks and fields that are specific to a tenant's event.
+"""Validates a request to send an event to a tenant, and builds its notification.
 
-Otherwise it is accepted like a webhook.
+A tenant is one of an application's customers, and can register webhook endpoints. An event has a
+type and JSON data. It is queued as one webhook notification whose recipient is a placeholder for
+the tenant, and a worker later delivers it to the tenant's endpoints that want this type. Apart from
+the checks here, it is accepted like any webhook.
 """
 
 from collections.abc import Mapping
@@ -24,6 +27,7 @@ def as_event(tenant: str | int, type: str, data: Mapping[str, Any] | None) -> di
 
 
 def is_event_request(request: SendRequest) -> bool:
+    """Whether the request is a webhook that is addressed to its tenant instead of a URL."""
     return request.channel == "webhook" and is_tenants_address(
         request.recipient, str(request.tenant)
     )

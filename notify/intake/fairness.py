@@ -1,9 +1,15 @@
-"""Moves the rest of a sender's burst to the bulk queues, where it delays no other sender.
+"""Keeps one sender's burst of notifications from delaying the notifications of other senders.
 
-A *sender* is an application, or one tenant of it. RabbitMQ says only how deep a queue is. But a
-queue keeps its order, so the messages that wait are those that were published last, and each API
-process and beat remembers whose they were. So does each worker for the runs of its broadcasts.
-Redis counts what all of them have moved.
+A *sender* is an application, or one tenant (customer) of an application. Each channel has a normal
+queue and a slower bulk queue. Once a sender has ``ALLOWANCE`` notifications waiting in the normal
+queue, its further ones are *moved*: they are published to the bulk queue instead, unless they would
+wait longer there.
+
+RabbitMQ reports only how many messages a queue has, and not whose they are. But a queue keeps its
+order, so the waiting messages are those that were published last. Each API or scheduler process
+therefore remembers the senders of what it has published. So does each worker that expands a
+broadcast into *runs* (one workflow sent to one person). Redis counts, for each sender, what all
+these processes have moved.
 """
 
 import threading
@@ -24,13 +30,15 @@ from notify.templates import Templates
 
 ALLOWANCE: Final = 40
 """How many notifications of a sender can wait in a normal queue before the rest move to bulk."""
+# The default ratio of a bulk queue's concurrency to that of the normal queue.
 _DEFAULT_SPEED: Final = 0.5
+# For how many of a route's latest notifications the sender is remembered.
 _REMEMBERED: Final = 10_000
-# For so many seconds, a backlog that was measured is taken to be there still.
+# Seconds for which a measured backlog is trusted, before RabbitMQ is asked again.
 _FRESH: Final = 0.1
 
 QueueRoute = tuple[str, ...]
-"""The channels in whose queues a notification and its children wait."""
+"""The channels whose queues a notification, or any message made from it, passes through."""
 
 
 def route_of(
@@ -40,13 +48,14 @@ def route_of(
     templates: Templates,
     settings: Settings,
 ) -> QueueRoute:
-    """Returns the channels whose queues a notification and its children will use.
+    """Returns the channels whose queues a notification will use.
 
-    ``only`` are the ``channels`` of a run.
+    A run is first queued on the channel ``person``, and then becomes messages on its workflow's
+    channels. ``only`` limits those channels, as the run's field ``channels`` does.
     """
     route: QueueRoute = (channel,)
     if channel == PERSON:
-        with suppress(ConfigError, InvalidNotification):  # it has just been removed
+        with suppress(ConfigError, InvalidNotification):  # the template has just been removed
             workflow = require_workflow(templates.get(template or ""))
             used = settings.channels.keys() & workflow.channels
             route += tuple(sorted(used.intersection(only or used)))
@@ -66,7 +75,7 @@ class _Backlog:
     normal: int = 0
     bulk: int = 0
     unpublished: int = 0
-    """How many runs of broadcasts may stay in the normal queue, and have not reached it yet."""
+    """How many runs of broadcasts were admitted to the normal queue, but are not yet in it."""
     trusted_until: float = 0.0
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -119,16 +128,19 @@ class Fairness:
         return moved
 
     def admit_audience(self, sender: str, route: QueueRoute, size: int) -> bool:
-        """Returns whether a broadcast's runs stay in the normal queues. If not, all of them move.
+        """Returns whether a broadcast's ``size`` runs stay in the normal queues. If not, all move.
 
-        Runs that stay count as waiting at least until the caller calls ``mark_counted``, because
-        a worker begins many broadcasts at once. Both calls block.
+        Runs that stay count as waiting at least until the caller calls ``mark_counted``. This is
+        needed because a worker begins many broadcasts at once, before RabbitMQ has any of their
+        runs. Both calls block.
         """
         backlog = self._backlog(route)
         with backlog.lock:
             if backlog.counts[sender] + size > ALLOWANCE:
                 self._measure(route, backlog)
-            # A slow bulk queue gets a part of every burst, so there the larger part decides.
+            # With a bulk queue that is slower than the default, ``_room`` splits every burst
+            # between the queues. A broadcast cannot be split, so it goes where its larger part
+            # would.
             is_slow = _bulk_speed(route, self._stores.settings) < _DEFAULT_SPEED
             if self._room(sender, size, route, backlog) < (size / 2 if is_slow else size):
                 return False
@@ -137,7 +149,7 @@ class Fairness:
             return True
 
     def mark_counted(self, route: QueueRoute, size: int) -> None:
-        """Records that RabbitMQ now counts the runs that ``admit_audience`` has let stay."""
+        """Records that runs which ``admit_audience`` kept in the normal queue are now published."""
         backlog = self._backlog(route)
         with backlog.lock:
             backlog.unpublished -= size
@@ -145,8 +157,9 @@ class Fairness:
     def record_bulk_runs(self, sender: str, route: QueueRoute, count: int) -> None:
         """Counts runs that a broadcast is about to put into the bulk queues. This call blocks.
 
-        Otherwise they would pass for another sender's backlog, and keep this sender's next burst in
-        the normal queues. Each run may become a message on each channel.
+        If they were not counted, they would look like another sender's backlog, and this sender's
+        next burst would stay in the normal queues. Each run is counted once for each channel, since
+        it may become a message on each.
         """
         backlog, channels = self._backlog(route), max(1, len(route) - 1)
         with backlog.lock:
@@ -159,6 +172,7 @@ class Fairness:
         return self._backlogs.get(route) or self._backlogs.setdefault(route, _Backlog())
 
     def _measure(self, route: QueueRoute, backlog: _Backlog) -> None:
+        """Updates a backlog from RabbitMQ's queue depths, unless it was measured a moment ago."""
         if time.monotonic() < backlog.trusted_until:
             return
         queues = [work_queue(each, priority) for priority in ("normal", "bulk") for each in route]
@@ -179,13 +193,17 @@ class Fairness:
         return staying
 
     def _room(self, sender: str, count: int, route: QueueRoute, backlog: _Backlog) -> int:
-        """Returns how many of ``count`` are within the allowance, or would wait longer in bulk."""
+        """Returns how many of a sender's next ``count`` notifications may stay in the normal queue.
+
+        Those are the ones within its allowance, or those that would wait longer in the bulk queue.
+        """
         allowed = max(0, ALLOWANCE - backlog.counts[sender])
         if count <= allowed:
             return count
         own = min(backlog.bulk, self._stores.admissions.moved(sender))
         speed = _bulk_speed(route, self._stores.settings)
-        # Its own backlog is ahead of it in either queue. That makes a difference only if an
+        # ``sooner`` is how many would be sent sooner from the normal queue. The sender's own
+        # backlog is ahead of them in either queue, so it is left out of the comparison, unless an
         # operator has made the bulk queue slower than it is by default.
         if speed >= _DEFAULT_SPEED:
             sooner = (backlog.bulk - own) / speed - backlog.normal

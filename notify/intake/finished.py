@@ -1,7 +1,11 @@
-"""Turns a finished email into one request for each of its envelope's recipients.
+"""Turns a *finished email*, a MIME message that another program has built, into send requests.
 
-SMTP, ``POST /v1/emails`` and ``Client.send_email`` all come through ``requests_of``. The hashes
-identify repeated emails, so they, and the cleaning that precedes them, are a stored format.
+SMTP submission, ``POST /v1/emails`` and ``Client.send_email`` all call ``requests_of``. It
+validates and cleans the message, reads the ``X-Notify-*`` option headers, and returns one request
+for each recipient of the envelope.
+
+Each request gets an id and a hash by which a resubmitted email is recognized as a duplicate. Those
+values are stored, so neither the hashing nor the cleaning that precedes it may ever change.
 """
 
 import hashlib
@@ -37,20 +41,21 @@ _SIGNATURE: Final = re.compile(r"application/(x-)?(pkcs7|pgp)-signature")
 _SMTP_ID: Final = re.compile(r"(?:^|:)smtp-[0-9a-f]{32}$")
 _RECEIPT_HEADERS: Final = ("x-notification-token", "x-notification-generation")
 _MAX_SUBJECT: Final = 200
-# Reading a header takes time.
+# The most characters of a header that are decoded, because decoding is slow.
 _MAX_READ: Final = 2000
 
 
 class MailLoop(InvalidNotification):
-    """Notify has sent the message itself."""
+    """The submitted message is one that Notify itself has sent."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FinishedEmail:
     """A MIME message as it was submitted, with its envelope's recipients.
 
-    The recipients get ``id``, ``id:2`` and so on. Without an ``id``, as over SMTP, each id derives
-    from the message and the address, because a relay may repeat it for only some of them.
+    The recipients' notifications get the ids ``id``, ``id:2`` and so on. Without an ``id``, as over
+    SMTP, each id is derived from the message and the recipient's address, because a relay may
+    submit the message again for only some of the recipients.
     """
 
     content: bytes = field(repr=False)
@@ -63,11 +68,11 @@ class FinishedEmail:
 
 
 def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -> list[SendRequest]:
-    """Returns the requests in the recipients' order. An address that is named twice gets one.
+    """Returns one request for each distinct recipient, in the order of the recipients.
 
-    With ``keeps_from``, From becomes the ``sender``, and otherwise the ``reply_to``. A provider's
-    own address does not, because it would replace the provider's ``reply_to``.
-    Raises ``InvalidNotification``.
+    With ``keeps_from``, the From header becomes the request's ``sender``. Otherwise it becomes the
+    ``reply_to``, unless it is the sender address configured for a provider, whose own ``reply_to``
+    must not be replaced. Raises ``InvalidNotification``.
     """
     check_envelope(len(email.content), email.recipients)
     addresses = _distinct(email.recipients, settings)
@@ -80,6 +85,8 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
     author, subject = _author(headers, read), _value(headers, "Subject", read)
     is_reply_to = author and not (keeps_from or is_providers_own(author, settings))
 
+    # ``submission`` identifies this email, and the ids are derived from it if the caller gave none.
+    # ``same`` is what must be equal for a second email with that id to count as a duplicate.
     own_id = _value(headers, "X-Notify-Id", header_for_hashes)
     if email.id is not None or own_id:
         submission = _hash(own_id)
@@ -88,7 +95,9 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
         reads_alike = is_plain(mime.first_value(headers, "from"))
         hashed = author if reads_alike else _author(headers, header_for_hashes)
         submission = same = _hash(hashed or "", message)
-    else:  # Equal bytes prove nothing: a script reports "backup failed" in them every night.
+    else:
+        # Without a Message-ID and a Date, equal bytes do not show a duplicate: a script may send
+        # the same "backup failed" every night.
         submission = same = new_id()
     labels = {CATEGORY_LABEL: category, **email.labels} if category else {**email.labels}
     if len(email.labels) < MAX_LABELS:
@@ -158,9 +167,10 @@ def _cleaned(content: bytes) -> tuple[list[mime.MimeHeader], str]:
 
 
 def _is_from_notify(headers: Sequence[mime.MimeHeader]) -> bool:
-    """Whether X-Notification-Id has a value that Notify has written. Programs use the name too.
+    """Whether Notify has written the header X-Notification-Id, which other programs use too.
 
-    If an email that came over HTTP has its own Message-ID, only its second round shows that.
+    A looping email that first came over HTTP with its own Message-ID is recognized only on its
+    second pass through the loop.
     """
     id = mime.first_value(headers, "x-notification-id")
     is_in_message_id = mime.first_value(headers, "message-id").startswith(message_id_prefix(id))
@@ -169,7 +179,7 @@ def _is_from_notify(headers: Sequence[mime.MimeHeader]) -> bool:
 
 
 def _is_binary(part: mime.MimePart) -> bool:
-    """Whether repairing its line endings could have damaged the part."""
+    """Whether the part is raw binary data, which converting line endings could have damaged."""
     is_text = part.has_parts or part.media_type.startswith("text/")
     return part.encoding == "binary" and not is_text
 
@@ -181,7 +191,7 @@ def _value(
 
 
 def _author(headers: Sequence[mime.MimeHeader], read: Callable[[str], str]) -> str | None:
-    """Returns the first mailbox in From, or None if it has only one like root@web1."""
+    """Returns the first valid mailbox in From. Returns None if there is none, as for root@web1."""
     if len(value := mime.first_value(headers, "from")) > _MAX_READ:
         raise InvalidNotification("mime", "has a From header that is too long")
     for address, given in mailboxes_in([("from", value)], ("from",), read):

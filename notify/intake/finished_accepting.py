@@ -1,4 +1,9 @@
-"""Accepts a finished email with an API key, for SMTP and ``POST /v1/emails``."""
+"""Accepts a *finished email* (a MIME message that another program has built) under an API key.
+
+The SMTP server and ``POST /v1/emails`` use this module. The email becomes one ``Submission``, a
+checked request, for each recipient. The submissions are then accepted together: if one is refused,
+none is published. An email that came over HTTP has an ``id``; one that came over SMTP has none.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -25,7 +30,7 @@ from notify.stores.ledger.admissions import Allowance, IdUse
 def submit_finished(
     services: IntakeServices, key: ApiKey, email: FinishedEmail, trace: str | None
 ) -> list[Submission]:
-    """Returns a submission for each recipient. It asks no server.
+    """Checks the email, and returns a submission for each recipient. It contacts no server.
 
     Raises ``InvalidNotification``, ``NotAllowed`` or ``ConfigError``.
     """
@@ -44,10 +49,12 @@ def accept_finished(
     trace: str | None,
     was_sent_otherwise: Callable[[Submission], bool],
 ) -> tuple[list[Submission], Allowance | None]:
-    """Accepts what ``submit_finished`` returns. Also returns what is left of the key's rate.
+    """Checks and publishes the email. Returns its submissions, and the key's remaining rate limit.
 
-    It blocks. ``Submission.state`` raises the error of one that was not accepted. If the id is
-    taken, ``was_sent_otherwise`` says whether that was the same email, sent as fields.
+    The call blocks. For a submission that was not accepted, ``Submission.state`` raises the error.
+    If the email's id is already in use, ``was_sent_otherwise`` is asked whether the earlier request
+    was the same email, sent as an ordinary notification instead of MIME. If so, this one is a
+    duplicate, and not a conflict.
     """
     submissions, per_token = submit_finished(services, key, email, trace), _per_token(email)
     publishing = partial(publish, services, key.name)
@@ -67,15 +74,20 @@ def accept_finished(
 
 
 def _per_token(email: FinishedEmail) -> int:
+    """Returns how many recipients one token of the rate limit pays for: one over SMTP."""
     return 1 if email.id is None else RECIPIENTS_PER_TOKEN
 
 
 def _submit(
     services: IntakeServices, key: ApiKey, requests: list[SendRequest], trace: str | None
 ) -> list[Submission]:
-    """Prefers a hash that ignores Content-IDs. 0.8 and ``Client`` store the request's own."""
+    """Checks each request, and gives it a hash that ignores Content-IDs if the email uses any.
+
+    A retry of such an email may have new random Content-IDs. The request's own hash is kept as
+    ``other_hash``, because release 0.8 and ``Client`` store that one.
+    """
     first = requests[0]
-    # Such an id derives from the email's bytes, so no rebuilt email can have it.
+    # An id that is derived from the email's exact bytes cannot be shared by a rebuilt email.
     is_of_bytes = (first.id or "").startswith(f"smtp-{first.mime_hash}")
     stable = None if is_of_bytes else hash_without_content_ids(first.mime or "")
     if stable is None:
@@ -90,5 +102,9 @@ def _submit(
 
 
 def _keeps_from(key: ApiKey, settings: Settings) -> bool:
-    """A key for any sender, such as that of ``notify up``, has none on a site that allows none."""
+    """Whether the email's From address becomes its sender, which needs a key that has senders.
+
+    A key that allows any sender, such as that of ``notify up``, counts only if the configuration
+    allows some senders too.
+    """
     return may_have_senders(settings) if ANY_SENDER in key.senders else bool(key.senders)

@@ -1,6 +1,8 @@
-"""The limits on a finished email's size and recipients.
+"""Limits the size and the number of recipients of a MIME email that another program submits.
 
-``core.fields.mime`` limits its structure.
+Such a *finished email* is queued whole, once for each recipient, so the limits keep one submission
+from flooding RabbitMQ. The checks raise ``InvalidNotification``. The limits on the email's MIME
+structure are in ``core.fields.mime``.
 """
 
 from collections.abc import Sequence
@@ -18,9 +20,12 @@ from notify.formats.mail.parts import bytes_of
 MAX_EMAIL_BYTES: Final = 10 * 2**20
 MAX_RECIPIENTS: Final = 1000
 MAX_TOTAL_BYTES: Final = 50 * 2**20
-"""For the size times the recipients, because each notification has a copy of the message."""
+"""The limit on the size times the number of recipients, each of whom gets a queued copy."""
 RECIPIENTS_PER_TOKEN: Final = 50
-"""Over HTTP. An email with ``cc`` and ``bcc`` can have so many addresses, and costs one token."""
+"""How many recipients one token of an API key's rate limit pays for, over HTTP.
+
+An ordinary email with ``cc`` and ``bcc`` can have this many addresses, and costs one token too.
+"""
 # Bytes of a stored notification that are left for its other fields.
 _OTHER_FIELDS: Final = 65_536
 # The stored size of a byte in base64, with its line breaks.
@@ -29,7 +34,7 @@ _TEXTS: Final = ("text/plain", "text/html")
 
 
 def check_envelope(size: int, recipients: Sequence[object]) -> None:
-    """Raises ``InvalidNotification``."""
+    """Checks the email's size in bytes, its number of recipients, and the product of the two."""
     if isinstance(recipients, str) or not recipients:
         raise InvalidNotification("recipients", "must be a list of one or more addresses")
     if len(recipients) > MAX_RECIPIENTS:
@@ -44,14 +49,20 @@ def check_envelope(size: int, recipients: Sequence[object]) -> None:
 
 
 def check_burst(count: int, key: ApiKey, *, per_token: int) -> None:
-    """Refuses more recipients than a key's rate could ever admit at once."""
+    """Refuses more recipients than an API key's rate limit could ever admit at once.
+
+    ``per_token`` is the number of recipients that one token of the limit pays for.
+    """
     if key.rate and count > (most := max(RECIPIENTS_PER_TOKEN, burst_of(key.rate) * per_token)):
         problem = f"must have at most {most} addresses, because the key's rate is {key.rate}"
         raise InvalidNotification("recipients", problem)
 
 
 def check_site_limits(message: str, settings: Settings) -> None:
-    """Applies the size limits that the site has set. The defaults would refuse ordinary mail."""
+    """Applies the size limits for text and attachments that the operator has set explicitly.
+
+    The defaults of those settings are not applied, because they would refuse ordinary mail.
+    """
     send, attachments = settings.channel("email").send, settings.attachments
     limits = [
         (name, getattr(section, field), of_texts)
@@ -74,7 +85,7 @@ def check_site_limits(message: str, settings: Settings) -> None:
 
 
 def storable(message: str) -> str:
-    """Encodes parts in base64 if the message would otherwise be too large for the queue.
+    """Returns the message, with parts encoded in base64 if it would not fit the queue otherwise.
 
     The stored JSON takes two bytes for each byte outside ASCII, and six for a control character.
     Raises ``InvalidNotification``.

@@ -1,4 +1,9 @@
-"""Reads a finished email's header for its ids and hashes. This reading is a stored format."""
+"""Decodes an email header for use in the ids and hashes that identify a submitted MIME email.
+
+Notify recognizes a resubmitted email by those stored values, also across an upgrade. So this
+decoding must never change, and is kept apart from the decoding of headers for display, which may be
+improved.
+"""
 
 from contextlib import suppress
 from email.errors import MessageError
@@ -6,7 +11,10 @@ from email.header import decode_header
 
 
 def header_for_hashes(value: str) -> str:
-    """Returns the text that is hashed. It never changes, and is never shown or sent."""
+    """Returns a header's value unfolded, decoded, and with spaces for unprintable characters.
+
+    ``value`` has the header's raw bytes as Latin-1. The result is for ids and hashes only.
+    """
     value = _text(value.replace("\r\n", "").encode("latin-1"), "utf-8")
     with suppress(ValueError, MessageError):
         # decode_header would turn other characters into escapes.

@@ -1,7 +1,12 @@
-"""The way of a request with an API key: ``submit_request``, and then ``accept_requests``.
+"""The two steps by which the server accepts a request that was made with an API key.
 
-This joins the decisions of ``accepting`` to a process's connections, and adds the key's checks that
-need a server. ``permissions`` has those that need none.
+``submit_request`` validates one request without contacting a server, and returns a ``Submission``.
+``accept_requests`` takes a batch of submissions, and publishes or schedules them.
+
+The logic of both steps is in ``accepting``. This module supplies it with the process's settings and
+connections, and adds the one check that needs Redis: that the request's tenant (the customer on
+whose behalf it is sent) exists, and that the key may use the tenant's sender address. The other
+checks of a key are in ``permissions``.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -28,7 +33,10 @@ def submit_request(
     trace: str | None,
     written_at: datetime | None = None,
 ) -> Submission:
-    """Runs ``submit``, which asks no server. Rendering a template can be slow, though."""
+    """Calls ``accepting.submit`` with this process's settings and templates.
+
+    It contacts no server, but rendering a template can be slow.
+    """
     return submit(
         request, key, services.settings, services.templates, services.schedules, trace, written_at
     )
@@ -41,9 +49,11 @@ def accept_requests(
     *,
     rate_limited: bool = True,
 ) -> tuple[list[Submission], Allowance | None]:
-    """Checks and accepts the submissions. Returns those that were valid, and the key's rate.
+    """Checks the submissions' tenants, and publishes or schedules the submissions.
 
-    What is not ``rate_limited`` is not moved to the bulk queues either.
+    Each submission records its own result. Returns the submissions that ``record_refusals`` has
+    checked, and what is left of the key's rate limit. If ``rate_limited`` is false, no limit
+    applies, and ``fairness`` does not divert a burst to the bulk queues either.
     """
     valid = record_refusals(services, key, submissions)
     publishing = partial(publish, services, key.name if rate_limited else None)
@@ -56,7 +66,11 @@ def accept_requests(
 def record_refusals(
     services: IntakeServices, key: ApiKey, submissions: Sequence[Submission]
 ) -> list[Submission]:
-    """Makes the key's checks that need a server, and returns the checked submissions."""
+    """Sets the ``error`` of each submission that fails the check of its tenant.
+
+    Returns all submissions that were checked: those that had no error, or only a ``send_at`` in the
+    past.
+    """
     valid = [
         (each, each.notification)
         for each in submissions
@@ -71,7 +85,11 @@ def record_refusals(
 def refusals(
     services: IntakeServices, key: ApiKey, notifications: Sequence[Notification]
 ) -> Iterator[tuple[int, NotifyError]]:
-    """Yields the index and the error of each notification that the key cannot send now."""
+    """Yields the index and the error of each notification whose tenant the key cannot use.
+
+    The tenant may be unknown, have a sender that the key may not use, or be unreadable because
+    Redis is unavailable. A test key, which sends nothing, is not checked.
+    """
     if key.test:
         return
     ids = {each.tenant for each in notifications if each.tenant}

@@ -1,6 +1,10 @@
-"""Checks a request against the permissions of an API key.
+"""Checks a request to send against the permissions of the API key with which it was made.
 
-Operators and Python programs are not restricted.
+A key belongs to one application, and can be limited to certain channels, priorities, templates and
+sender addresses. ``authorize`` enforces those limits, fills in the key's defaults, and prefixes the
+request's id with the application's name, which gives the *full id*. Nothing here contacts a server.
+
+Operators' commands and programs that use the Python client have no key, and are not restricted.
 """
 
 import hashlib
@@ -46,12 +50,14 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
     if request.sender and _is_sender_ignored(request, key, settings):
         request = replace(request, sender=None)
     _authorize_email_fields(request, key)
-    # Otherwise any sender could have another person's preference link mailed to itself.
+    # ``to`` overrides a stored person's addresses. Without this check, any application could have
+    # the link to another person's preferences mailed to itself.
     if request.to and "people" not in key.scopes:
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
-    # A schedule that this key has stored has the key's own label, and is authorized again.
+    # Reserved labels are refused, except the one that this key's own settings add. A schedule that
+    # the key has stored already has that label when it is authorized again.
     always = {REQUIRED_ALWAYS_LABEL: "true"} if key.required_email_always else {}
     for name in _RESERVED_LABELS:
         if name in request.labels and name not in always:
@@ -72,16 +78,18 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
 
 
 def _is_sender_ignored(request: SendRequest, key: ApiKey, settings: Settings) -> bool:
-    """Whether the request's sender would be refused, but is a provider's own address.
+    """Whether to drop the request's sender instead of refusing the request.
 
-    Frameworks put their default From address on every email. An allowed sender is never ignored,
-    because it counts in the stored hashes by which a repeat is recognized.
+    A sender is dropped if it is not allowed, but is the address that a provider sends from anyway.
+    Frameworks put such a default From address on every email. An allowed sender is never dropped,
+    because it is part of the stored hashes by which a repeated request is recognized.
     """
     sender = read_mailbox("sender", request.sender)
     if sender is None or request.channel not in ("email", PERSON):
         return False
     if not (key_allows := allows_sender(key.senders, sender)):
-        # While the providers are unknown, the caller must not get a permanent refusal.
+        # If the email settings are invalid, the providers' addresses are unknown. Report that, so
+        # that the caller does not get a permanent refusal.
         settings.raise_if_invalid("email")
     email = settings.channels.get("email")
     if not isinstance(email, EmailSettings) or (key_allows and not email.senders.problem(sender)):
@@ -119,9 +127,11 @@ def authorize_sender(sender: str | None, key: ApiKey, what: str = "sender") -> N
 
 
 def authorize_tenant(run: Notification, tenant: Tenant, key: ApiKey) -> None:
-    """Checks that a run's tenant exists, and that the API key may use the tenant's sender.
+    """Checks that a notification's tenant exists, and that the key may use the tenant's sender.
 
-    Raises ``InvalidNotification`` for an unknown tenant, and ``NotAllowed`` for its sender.
+    A tenant is a customer on whose behalf the application sends. Its sender address is checked only
+    for a notification to the channel ``person`` that names no sender itself. Raises
+    ``InvalidNotification`` for an unknown tenant, and ``NotAllowed`` for its sender.
     """
     if not tenant.stored:
         raise InvalidNotification("tenant", unknown_tenant_text(tenant.id))
@@ -141,7 +151,7 @@ def _with_harmless_name(request: SendRequest) -> SendRequest:
 
 
 def require_listed(field: str, value: str | None, allowed: tuple[str, ...] | None) -> None:
-    """Raises ``NotAllowed`` unless a key's list has the value. None allows every value."""
+    """Raises ``NotAllowed`` unless ``value`` is in ``allowed``, or ``allowed`` is None."""
     if allowed is not None and value not in allowed:
         names = f"only {', '.join(allowed)}" if allowed else "none"
         raise NotAllowed(f"{field}: the key may use {names}")
@@ -150,7 +160,8 @@ def require_listed(field: str, value: str | None, allowed: tuple[str, ...] | Non
 def full_id(key: ApiKey, id: str) -> str:
     """Prefixes an id with the application's name, unless the id has that prefix already.
 
-    So the id in a response can be sent again as it is, and no key can name another's notification.
+    The prefix keeps a key from naming another application's notification. Since it is not added
+    twice, the id from a response can be sent again as it is.
     """
     return f"{key.name}:{id.removeprefix(f'{key.name}:')}"
 
@@ -166,7 +177,8 @@ def id_from_text(key: ApiKey, text: str) -> str:
 def _longest_id(request: SendRequest) -> int:
     """Returns the maximum length of a request's id.
 
-    The id of a parent leaves room for those of its children.
+    A request to a person, a broadcast or an event gets a lower limit, because it is expanded into
+    messages whose ids extend its own.
     """
     if request.broadcast or (request.tenant and is_event_request(request)):
         return MAX_BROADCAST_ID
@@ -174,7 +186,7 @@ def _longest_id(request: SendRequest) -> int:
 
 
 def checked_id(key: ApiKey, text: str, longest: int = MAX_ID) -> str:
-    """Returns the full id. Raises ``InvalidNotification``."""
+    """Validates a caller's id, and returns the full id. Raises ``InvalidNotification``."""
     if not text:
         raise InvalidNotification("id", "must not be empty")
     id, prefix = full_id(key, text), f"{key.name}:"
@@ -200,7 +212,8 @@ def checked_recipient(channel: str, text: str, settings: Settings) -> str:
     recipient = read_recipient(channel, text, settings.texts.default_region)
     if problem := RECIPIENT_CHECKS[channel](recipient):
         raise InvalidNotification("recipient", problem)
-    # Otherwise one application could get the callbacks of another suppressed.
+    # Some URLs are reserved for Notify's own use. Otherwise, one application could make sends to
+    # another's callback fail, until that callback is put on the suppression list.
     if channel == "webhook" and (use := url_reserved_for(canonical(channel, recipient))):
         raise InvalidNotification("recipient", f"is reserved for {use}")
     return recipient

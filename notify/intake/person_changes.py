@@ -1,6 +1,8 @@
-"""Checks the changes to a stored person, the same way for Python, commands, files and HTTP.
+"""Validates and normalises changes to a stored person: id, fields, preferences and devices.
 
-Functions raise ``InvalidNotification``, which names the field.
+Applications store people so that they can send to a person's id instead of an address. The Python
+client, the commands, file imports and the HTTP API all use these functions, so they accept the same
+input. Each raises ``InvalidNotification``, which names the offending field.
 """
 
 from collections.abc import Mapping
@@ -19,6 +21,7 @@ _T = TypeVar("_T")
 
 
 def read_person_id(id: Any) -> str:
+    """Validates a person's id, which may be text or an integer, and returns it as text."""
     id = person_id_text(id)
     if problem := person_id_problem(id) if isinstance(id, str) else "must be text or an integer":
         raise InvalidNotification("id", problem)
@@ -38,7 +41,7 @@ def read_fields(fields: Mapping[str, Any], settings: Settings) -> dict[str, Any]
 
 
 def read_own_properties(properties: Any) -> dict[str, PropertyValue | None]:
-    """Checks a person's properties. An empty one becomes None."""
+    """Validates a person's custom properties. An empty value becomes None, which removes it."""
     read = read_properties(properties)
     return {name: _unmasked(f"properties.{name}", value) for name, value in read.items()}
 
@@ -46,7 +49,8 @@ def read_own_properties(properties: Any) -> dict[str, PropertyValue | None]:
 def _unmasked(field: str, value: _T) -> _T:
     """Returns a value, or raises ``InvalidNotification`` if the value looks masked.
 
-    A program that stores what it has read must not replace a value by its mask.
+    Notify shows personal data masked, as in "A***". A program that writes back what it has read
+    must not overwrite the real value with that mask.
     """
     if isinstance(value, str) and "***" in (value, value[1:]):
         raise InvalidNotification(field, "is masked; give it in full")
@@ -71,7 +75,10 @@ def _is_choice(category: Any, channels: Any) -> bool:
 
 
 def read_device(address: Any, settings: Settings | None, field: str = "address") -> str:
-    """Normalises a device's address. With ``settings``, a configured provider must accept it."""
+    """Normalises a push device's address, and names ``field`` in any error.
+
+    With ``settings``, it also checks that a configured provider can send to the device.
+    """
     try:
         if not isinstance(address, str):
             raise InvalidNotification(field, "must be text")

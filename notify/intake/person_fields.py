@@ -1,4 +1,9 @@
-"""Normalises a person's fields from user input, for storage or for a run's ``to``."""
+"""Validates and normalises a person's addresses, language, time zone and quiet hours.
+
+These fields arrive as user input in two places: when a person is stored, and in the field ``to`` of
+a request to send to a person, where they override the stored values for that request. Both use
+``read_to``.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -18,7 +23,7 @@ def read_to(to: Any, region: str | None, prefix: str = "to.") -> dict[str, Any]:
     """Normalises and checks a person's fields, and returns the non-empty fields as plain JSON.
 
     ``region`` is assumed for a phone number without a country code. Raises ``InvalidNotification``
-    for the field's name behind ``prefix``.
+    with ``prefix`` before the field's name, as in "to.email".
     """
     if not isinstance(to, Mapping):
         return check_to(to, prefix)
@@ -61,7 +66,8 @@ def _read_text(name: str, value: Any, region: str | None) -> Any:
     if "***" in text:
         raise ValueError("is masked; give it in full")
     recipient = read_recipient(name, text, region)
-    # Otherwise one application could get the callbacks of another suppressed.
+    # Some URLs are reserved for Notify's own use. Otherwise, one application could make sends to
+    # another's callback fail, until that callback is put on the suppression list.
     if name == "webhook" and (use := url_reserved_for(canonical(name, recipient))):
         raise ValueError(f"is reserved for {use}")
     return recipient

@@ -1,4 +1,9 @@
-"""Publishes what was accepted with an API key, each to its own queue or to the bulk queue."""
+"""Publishes to RabbitMQ the notifications that were accepted with an API key.
+
+A notification normally goes to the queue for its channel and priority. If an application sends a
+burst at normal priority, ``fairness`` chooses notifications to *move*. Those are published to the
+channel's slower bulk queue instead, so that the burst does not delay other senders.
+"""
 
 from collections.abc import Container, Sequence
 
@@ -12,7 +17,11 @@ from notify.stores.broker.publisher import publish_outcome
 def publish(
     services: IntakeServices, application: str | None, notifications: Sequence[Notification]
 ) -> list[NotifyError | None]:
-    """Returns the error of each, or None. Without an ``application``, none of them is moved."""
+    """Publishes the notifications, and returns for each its error, or None if it was confirmed.
+
+    ``application`` is the name under which they count for fairness. If it is None, no notification
+    is moved to a bulk queue.
+    """
     moved = set[str]()
     if application and services.settings.api.fairness:
         wanted = [_sender(each, application, services) for each in notifications]
@@ -23,7 +32,10 @@ def publish(
 def _sender(
     notification: Notification, application: str, services: IntakeServices
 ) -> tuple[str, QueueRoute] | None:
-    """Returns the sender and the route of a notification that can be moved."""
+    """Returns whose notification this is and which channels' queues it will use, for fairness.
+
+    Returns None unless the priority is normal, since no other notification is ever moved.
+    """
     if notification.priority != "normal":
         return None
     channel, template = notification.channel, notification.template
@@ -37,7 +49,7 @@ def _publish(
     services: IntakeServices, notifications: Sequence[Notification], moved: Container[str]
 ) -> list[NotifyError | None]:
     if len(notifications) == 1:
-        # Single ones share one connection, whereas ``send_many`` needs one to itself.
+        # Single sends share one connection, whereas ``send_many`` needs a connection to itself.
         try:
             services.client.send(notifications[0], moved=moved)
         except NotifyError as error:
@@ -45,12 +57,13 @@ def _publish(
         return [None]
     confirms: dict[str, NotifyError | None] = {}
     outage = None
-    # Fairness measures the normal queues, so it must soon find there what it has let stay.
+    # Fairness has already counted the unmoved notifications as waiting in the normal queues.
+    # Publish them first, so that its next measurement of those queues finds them.
     unmoved_first = sorted(notifications, key=lambda each: each.id in moved)
     for sent in services.client.send_many(unmoved_first, moved=moved):
         confirms[sent.id] = sent.error
         if isinstance(sent.error, BrokerUnavailable | Unconfirmed):
-            # Each of the others would wait as long for the same result.
+            # Give up on the rest: each would wait just as long, and fail in the same way.
             outage = sent.error
             break
     errors = [confirms.get(each.id, outage) for each in notifications]

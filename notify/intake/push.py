@@ -1,4 +1,8 @@
-"""Checks the address of a device against the configured push providers."""
+"""Checks that a configured push provider can send to a device's address.
+
+An address begins with the name of its provider. The check runs when a push notification is accepted
+and when a device is registered, so that the caller learns of a wrong address at once.
+"""
 
 from notify.config import Settings
 from notify.core.channels import DEVICE
@@ -10,8 +14,12 @@ from notify.providers.capabilities import device_refusal
 
 
 def check_device(address: str, settings: Settings) -> None:
-    """Raises ``InvalidNotification`` if it is certain that no provider takes this valid address."""
-    # Browsers and webhooks share the pauses of failing endpoints, so this would delay callbacks.
+    """Raises ``InvalidNotification`` if it is certain that no provider can send to this address.
+
+    The address must already have a valid syntax.
+    """
+    # A browser's push address has a URL, and sends to a failing URL are paused for push and
+    # webhooks alike. Using a callback's URL here could therefore delay that callback.
     if is_callback_url(canonical("push", address)):
         raise InvalidNotification("recipient", "is reserved for callbacks")
     channel = settings.channels.get("push")

@@ -1,4 +1,9 @@
-"""``SendRequest``: a caller's request to send a notification, before any template is rendered."""
+"""Defines ``SendRequest``, a caller's request to send a notification.
+
+Every front end builds one, and ``building.build`` validates it and renders its template into a
+``Notification``. A request also has a hash, by which Notify tells a retry from a different request
+with the same id, even if the template has been edited in between.
+"""
 
 import hashlib
 import json
@@ -24,8 +29,11 @@ from notify.errors import InvalidNotification
 RENDERED: Final = ("subject", "body", "html", "link", "data")
 """The fields that a template renders, and that a request with a template must not set."""
 JUST_PASSED: Final = timedelta(minutes=5)
-"""A ``send_at`` up to this far in the past means now: clocks differ, and requests are retried. An
-earlier one is more likely a wrong date or time zone, and is refused."""
+"""How far in the past a ``send_at`` may be, and still mean "now".
+
+Clocks differ, and requests are retried. An earlier time is more likely a wrong date or time zone,
+and is refused.
+"""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -59,11 +67,14 @@ class SendRequest(MessageFields):
     prerendered: bool = False
     """Whether the content was rendered earlier, so that ``template`` only records the source."""
     mime: str | None = field(default=None, repr=False)
-    """A finished email, which only ``finished.requests_of`` sets."""
+    """A complete MIME message that another program has built. ``finished.requests_of`` sets it."""
     mime_hash: str = ""
-    """What ``hash`` returns for it."""
+    """The value that ``hash`` returns for a request with ``mime``."""
     fixed_hash: str = ""
-    """What ``hash`` returns for a sequence's step, which its sequence's request identifies."""
+    """The value that ``hash`` returns for one step of a sequence (a series of timed sends).
+
+    It is derived from the hash of the request that started the sequence.
+    """
 
     @classmethod
     def from_dict(cls, values: Mapping[str, Any], **options: bool) -> Self:
@@ -87,17 +98,23 @@ class SendRequest(MessageFields):
         return self.template is not None and not self.prerendered
 
     def has_passed(self, now: datetime) -> bool:
-        """Whether ``send_at`` is too far in the past; for a ``local_time``, in every time zone."""
+        """Whether ``send_at`` is more than ``JUST_PASSED`` in the past.
+
+        A ``local_time``, which is a time in the recipient's zone, must have passed in every zone.
+        """
         grace = JUST_PASSED + ALL_ZONES if self.local_time else JUST_PASSED
         return self.send_at is not None and self.send_at < now - grace
 
     def hash(self, recipient: str) -> str:
-        """Returns the hash that identifies a templated request to the normalised ``recipient``.
+        """Returns the hash by which a retry of this request is recognized.
 
-        The hash does not depend on how the template renders today. A finished email has one too.
-        It is empty for other requests, which the notification's hash identifies. The hash is a
-        stored format. A field counts only if it is set, so a new field does not change the hashes
-        of requests that do not use it.
+        ``recipient`` is the normalised recipient. For a request with a template, the hash covers
+        the request's fields, and not the rendered content. A MIME email has ``mime_hash``. For
+        other requests the result is empty, and the hash of the notification's content is used
+        instead.
+
+        Hashes are stored, so the computation must never change. A field counts only if it is set,
+        so a new field does not change the hashes of requests that do not use it.
         """
         if not self.needs_rendering:
             return self.mime_hash
@@ -125,7 +142,8 @@ FIELDS: Final = (
 TIMING: Final = ("send_at", "zone", "local_time")
 """The fields that need a scheduler. Front ends that only publish do not offer them."""
 _JSON_KEYS: Final = frozenset(FIELDS) - frozenset(TIMING)
-# Like the content's hash, it covers what the recipient gets, and not how or when it is delivered.
+# The fields in a request's hash: those that say what the recipient gets, and not how or when it is
+# delivered. A notification's content hash makes the same distinction.
 _HASHED: Final = tuple(_JSON_KEYS - DELIVERY_FIELDS)
 
 

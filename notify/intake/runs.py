@@ -1,4 +1,12 @@
-"""Checks a request to the channel ``person``. The worker renders it, in the person's language."""
+"""Validates a *run*: a request to send one workflow to one person, on the channel ``person``.
+
+A workflow is a template with a ``workflow.toml``, which says on which channels to reach the person.
+A run is not rendered when it is accepted. It carries the template's variables, and a worker later
+renders a message for each channel, in the person's language. ``building`` calls these checks, so
+that the caller learns of mistakes at once.
+
+A workflow may have a *digest*, which collects a person's runs and sends them as one summary.
+"""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -38,6 +46,7 @@ def require_workflow(template: "Template") -> "Workflow":
 
 
 def is_digested(workflow: "Workflow", priority: str | None) -> bool:
+    """Whether a run of this workflow and priority is collected into a digest."""
     return workflow.digest is not None and priority != "urgent"
 
 
@@ -93,7 +102,11 @@ def run_content(
 def run_fields(
     request: SendRequest, language: str | None, settings: Settings | None
 ) -> dict[str, Any]:
-    """Makes the checks specific to a run, and returns ``labels``, and ``to`` with the language."""
+    """Validates a run's labels and ``to``, and returns them as fields for the notification.
+
+    The labels gain the ids of the tenant and the broadcast, if any. ``to``, which overrides the
+    person's stored fields, gains the request's ``language`` unless it has one.
+    """
     if request.template is None:
         raise InvalidNotification("template", "is required for person: it names the workflow")
     fields: dict[str, Any] = {}
@@ -110,7 +123,7 @@ def run_fields(
 
 
 def mark_application(run: Notification, templates: "Templates", name: str) -> Notification:
-    """Labels a run with the application's name if the run's workflow has a digest for it.
+    """Labels a run with its application's ``name``, if the run will be collected into a digest.
 
     This keeps the digests of different applications apart.
     """

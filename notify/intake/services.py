@@ -1,4 +1,9 @@
-"""What accepting a request with an API key needs of the process that serves it."""
+"""The interface through which the code that accepts requests reaches settings and connections.
+
+The web server implements ``IntakeServices``, and passes it to ``keyed_requests``,
+``finished_accepting`` and ``publishing``. It is a protocol because this package must not import the
+web server or the client, both of which import this package.
+"""
 
 from collections.abc import Container, Iterable
 from typing import Protocol
@@ -14,6 +19,8 @@ from notify.templates import Templates
 
 
 class _Confirm(Protocol):
+    """The result of publishing one notification: its id, and its error or None."""
+
     @property
     def id(self) -> str: ...
     @property
@@ -21,7 +28,10 @@ class _Confirm(Protocol):
 
 
 class _MovingClient(Protocol):
-    """``client.ServerClient``, which publishes the ``moved`` ids to the bulk queues."""
+    """The part of ``client.ServerClient`` that publishes notifications to RabbitMQ.
+
+    Notifications whose ids are in ``moved`` go to the slower bulk queues; see ``fairness``.
+    """
 
     def send(self, notification: Notification, *, moved: Container[str]) -> str: ...
     def send_many(
@@ -30,7 +40,10 @@ class _MovingClient(Protocol):
 
 
 class IntakeServices(Protocol):
-    """The settings and connections that all requests share. A reload replaces some of them."""
+    """The settings and connections that all requests to a process share.
+
+    Reloading the configuration replaces some of them.
+    """
 
     @property
     def settings(self) -> Settings: ...

@@ -1,4 +1,9 @@
-"""Prepares a message to a phone for publishing: its number, and an SMS's segments."""
+"""Normalises the phone number and the text of a message to a phone, before it is published.
+
+Carriers split a long SMS into segments, whose size depends on the characters in the text.
+``prepare_sms`` refuses a text with more segments than the settings allow, and ``preview_sms`` shows
+how a text would be split.
+"""
 
 import re
 from typing import Any, Final
@@ -18,7 +23,7 @@ _SEPTETS_PER_SEGMENT: Final = 153
 def prepare_sms(notification: Notification, settings: Settings) -> Notification:
     """Normalises a phone number, and the body of an SMS. All else is left unchanged.
 
-    This happens before the hash is computed, so that a repeated publish has the same hash
+    This happens before the content's hash is computed, so that a repeat has the same hash
     however it was written, and the worker sends exactly what was published. It is idempotent.
     Raises ``InvalidNotification`` for an impossible number or too many segments.
     """

@@ -1,4 +1,9 @@
-"""Labels a plain notification with its template's category, by which a provider is chosen."""
+"""Labels a notification with the category of its template, such as "news".
+
+A provider (a sending service) can be reserved for certain categories. A template's category is
+declared in its ``workflow.toml``. When such a template is sent straight to an address, this label
+carries the category to the worker that chooses the provider.
+"""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
@@ -14,9 +19,11 @@ if TYPE_CHECKING:
 def with_template_category(
     labels: Mapping[str, str], channel: str, template: str | None, templates: "Templates"
 ) -> Mapping[str, str]:
-    """Returns the labels with the category of the template's workflow, unless they name one.
+    """Returns the labels with the template's category added.
 
-    A template that has been removed or broken since it was rendered has no category.
+    They are unchanged if they already name a category, if the channel has no choice of providers,
+    or if the template has no workflow. A template that has been removed or broken since it was
+    rendered has no category either.
     """
     if template is None or channel in WITHOUT_PURPOSES or InternalLabels(labels).category:
         return labels

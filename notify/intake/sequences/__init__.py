@@ -1,7 +1,10 @@
-"""Starts a sequence: expands one request into ordinary runs, which are accepted like any others.
+"""Starts sequences: series of timed notifications, such as reminders before an appointment.
+A file in the configuration lists a sequence's steps. One request starts all of them: each step
+becomes an ordinary request to send a workflow to a person or a topic, and is accepted like any
+other. The steps' times are stored as the sequence's *plan*.
 
 - ``request``: ``SequenceRequest``, and its checks against the sequence's file
-- ``planning``: the instants of the steps
-- ``steps``: the request for each step's run or broadcast
+- ``planning``: when each step is due, and when it expires
+- ``steps``: builds the plan, and the request for each step
 - ``starting``: stores the plan and the steps, and completes what an interrupted start has left
 """

@@ -1,4 +1,13 @@
-"""Computes when each step of a sequence is due, and when it expires. Pure."""
+"""Computes when each step of a sequence is due, and when it expires. No I/O.
+
+A sequence is a series of timed notifications that one request starts. Each step's time is an offset
+from an *anchor*: the start of the sequence, or a date or time in one of the request's variables,
+such as an appointment. A step that comes ``before`` its anchor is a *reminder*.
+
+A step is *overdue*, and is never sent, if it was due more than a few minutes before the start, or
+is a reminder of something that is already over. Other steps may get an expiry, so that a delayed
+one is not sent after it has become pointless.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -16,7 +25,7 @@ _LONGEST_LIFETIME: Final = timedelta(days=366)
 
 
 class StepFacts(NamedTuple):
-    """What planning must know of a step's recipient and its workflow."""
+    """A step from the sequence's file, with what planning needs of its recipient and template."""
 
     step: SequenceStep
     person: str | None = None
@@ -25,14 +34,16 @@ class StepFacts(NamedTuple):
     lifetime: timedelta | None = None
     """The template's ``expires_after``."""
     is_digested: bool = False
+    """Whether the step will be collected into a digest (a summary). It then has no expiry."""
 
 
 def plan_steps(
     steps: Sequence[StepFacts], anchors: Mapping[str, date | datetime], start: datetime
 ) -> tuple[PlannedStep, ...]:
-    """Plans the steps of a sequence, in the order of its file.
+    """Returns each step's due time and expiry, in the order of the sequence's file.
 
-    ``anchors`` has the variables that the steps name in ``of``. Raises ``InvalidNotification``.
+    ``anchors`` has the value of each variable that a step names in its setting ``of``. Raises
+    ``InvalidNotification``.
     """
     planned = [_plan(each, anchors, start) for each in steps]
     for number, (facts, step) in enumerate(zip(steps, planned, strict=True)):
@@ -83,17 +94,17 @@ def _due(step: SequenceStep, anchor: date | datetime, zone: tzinfo) -> datetime:
 
 
 def _deadline(anchor: date | datetime, zone: tzinfo) -> datetime:
-    """When it is too late to remind of something: at its time, or at the end of its day."""
+    """Returns when a reminder becomes too late: at the anchor's time, or at the end of its day."""
     if isinstance(anchor, datetime):
         return anchor.astimezone(UTC)
     return _instant(anchor + timedelta(days=1), time(), zone)
 
 
 def _expiry_among(steps: Sequence[PlannedStep], own: PlannedStep) -> datetime | None:
-    """The earlier of a step's own expiry, and its recipient's next step if that replaces it.
+    """Returns the expiry of the step ``own``, brought forward if the next step supersedes it.
 
-    Any step replaces a reminder, which has ``before``. Another step is only replaced by one with
-    the same workflow.
+    Only the next step for the same recipient counts. Any step supersedes a reminder. Other steps
+    are superseded only by a step with the same workflow.
     """
     later = [e for e in steps if e.recipient == own.recipient and e.at > own.at and not e.overdue]
     next_at = min((each.at for each in later), default=None)
@@ -110,5 +121,5 @@ def _instant(day: date, time_of_day: time, zone: tzinfo) -> datetime:
 
 
 def _with_offset(instant: datetime, zone: tzinfo) -> datetime:
-    """Gives an instant its zone's fixed offset, with which it compares and is stored exactly."""
+    """Gives an instant its zone's fixed UTC offset, so that it is compared and stored exactly."""
     return instant.astimezone(timezone(instant.astimezone(zone).utcoffset() or timedelta()))

@@ -1,4 +1,10 @@
-"""``SequenceRequest``: a caller's request to start a sequence. Nothing here needs a server."""
+"""Defines and validates ``SequenceRequest``, a caller's request to start a sequence.
+
+A sequence is a series of timed notifications, such as reminders or an escalation, whose steps are
+listed in a file of the configuration. The request names the sequence, the person it is for, and the
+templates' variables. A step may go to somebody else by naming a *role*, such as "manager", for
+which the request supplies a person. Nothing here needs a server.
+"""
 
 import hashlib
 from collections.abc import Mapping
@@ -20,7 +26,7 @@ from notify.intake.permissions import checked_id, checked_recipient
 from notify.intake.person_fields import read_to
 from notify.intake.request import canonical_json
 
-# Like a notification's hash, it covers what is sent, and not how it is delivered.
+# The fields in the request's hash: those that say what is sent, and not how it is delivered.
 _HASHED: Final = (
     *("sequence", "person", "variables", "roles"),
     *("tenant", "sender", "to", "language", "recipient_name"),
@@ -30,7 +36,9 @@ _YEARS: Final = range(1970, 9000)
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SequenceRequest:
-    """A field that ``SendRequest`` also has means the same, and applies to every step.
+    """A request to start the sequence named ``sequence`` for the person with the id ``person``.
+
+    A field that ``SendRequest`` also has means the same here, and applies to every step.
 
     ``to``, ``language`` and ``recipient_name`` apply only to the steps for ``person``.
     """
@@ -53,7 +61,10 @@ class SequenceRequest:
 
     @property
     def hash(self) -> str:
-        """Identifies a repeat of a normalized request. It is a stored format."""
+        """The hash by which a retry of this normalized request is recognized.
+
+        Hashes are stored, so the computation must never change.
+        """
         values = {name: value for name in _HASHED if (value := getattr(self, name))}
         try:
             text = canonical_json(values)
@@ -64,9 +75,10 @@ class SequenceRequest:
 
 
 def normalize(request: SequenceRequest, key: ApiKey | None, settings: Settings) -> SequenceRequest:
-    """Makes the checks that need no file, and returns the request with its full id.
+    """Validates what does not depend on the sequence's file, and returns the normalized request.
 
-    An operator has no ``key``. Raises ``InvalidNotification``.
+    With an API ``key``, the id gains the application's prefix. An operator has no key. Raises
+    ``InvalidNotification``.
     """
     if len(request.id) > MAX_RUN_ID:
         parts = "the application's prefix, a colon and the longest step's name"
@@ -113,7 +125,10 @@ def check_roles(request: SequenceRequest, file: SequenceFile) -> None:
 
 
 def read_anchor(value: Any, name: str) -> date | datetime:
-    """Reads the variable from which a step counts. Raises ``InvalidNotification``."""
+    """Parses the variable ``name``: the date or time from which a step's offset is counted.
+
+    Raises ``InvalidNotification``.
+    """
     if value is None:
         raise InvalidNotification(f"variables.{name}", "is required")
     if isinstance(value, str):

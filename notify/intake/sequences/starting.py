@@ -1,8 +1,12 @@
-"""Stores a sequence: first its plan, and then its steps, which are all dated at its start.
+"""Starts a sequence (a series of timed notifications) in a way that is safe to retry.
 
-A start may be interrupted between any two writes. Its repeat takes the times from the plan, and
-submits the steps again under the same ids. So it completes the sequence, and a cancellation or an
-erasure that came in between covers the steps that it adds.
+A start first stores the *plan*, which has the steps' times, in Redis. It then accepts each step
+like an ordinary request: the step is published if it is due, and scheduled otherwise.
+
+A start may be interrupted between any two writes. A repeat of the request takes the times from the
+stored plan, and submits the steps again under the same ids, which completes the sequence without
+duplicates. Every step counts as accepted at the time of the original start, so a cancellation or an
+erasure that came in between also covers the steps that the repeat adds.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -30,7 +34,7 @@ _REUSED: Final = "The id was used for a sequence with another name, person or co
 
 
 class StartedSequence(NamedTuple):
-    """A sequence whose steps are all stored, unless it was only previewed."""
+    """The result of starting or previewing a sequence. After a start, all steps are stored."""
 
     plan: SequencePlan
     is_duplicate: bool = False
@@ -39,10 +43,12 @@ class StartedSequence(NamedTuple):
 
 @dataclass(kw_only=True, slots=True)
 class SequenceStart:
-    """One attempt to start a sequence, which is previewed or run once. Its methods block.
+    """One attempt to start a sequence. Call ``preview`` or ``run`` once; both block.
 
-    ``check`` makes the checks of the steps that need a server, and sets their ``error``.
-    ``on_allowance`` is told what is left of the key's rate.
+    ``store_sequences`` calls the other public methods, in the order in which they are defined.
+    ``check`` is a callback that makes those checks of the steps that need a server, and sets each
+    refused step's ``error``. ``on_allowance`` is called with what is left of the API key's rate
+    limit.
     """
 
     builder: StepBuilder
@@ -63,7 +69,7 @@ class SequenceStart:
     result: StartedSequence | Exception | None = field(default=None, init=False)
 
     def preview(self) -> StartedSequence:
-        """Like ``run``, but stores nothing. A test key sees no stored plan or person."""
+        """Like ``run``, but stores nothing. For a test key, it does not read Redis either."""
         if not (self.builder.key and self.builder.key.test):
             _read([self])
         if isinstance(self.result, Exception):
@@ -72,7 +78,7 @@ class SequenceStart:
         return StartedSequence(plan, self.stored is not None, self._warnings())
 
     def run(self) -> StartedSequence:
-        """Returns once every step is in RabbitMQ or on Redis's disk.
+        """Starts the sequence, and returns once every step is in RabbitMQ or on Redis's disk.
 
         Raises what ``StepBuilder`` raises, ``IdReused`` and ``RateExceeded``, with nothing stored.
         After ``Unavailable`` or ``PublishError``, a repeat completes the sequence.
@@ -84,26 +90,33 @@ class SequenceStart:
         return result
 
     def draft(self) -> None:
-        """Plans the sequence, unless its id has a plan."""
+        """Computes a new plan, unless Redis already has one for the sequence's id."""
         if self.stored is None:
             self.new = self._plan(_start_time())
 
     def claim(self, taken_ids: Collection[str]) -> None:
-        """Pays for a new plan, unless the ids of its steps show that it repeats an earlier one."""
+        """Charges a new plan's steps to the API key's rate limit, unless the request is a repeat.
+
+        ``taken_ids`` are the step ids that are already in use. If a step has one, the request must
+        repeat an earlier start, and the plan is computed again from the time of that start.
+        """
         if taken := [each for each in self.steps if each.id in taken_ids]:
             self.new, self.is_duplicate = self._plan(self._earlier_start(taken)), True
         elif self.new:
             self._take_tokens(len(self.steps))
 
     def follow_stored(self) -> None:
-        """Takes the steps from the stored plan, unless that is this attempt's own."""
+        """Sets ``result`` from the plan that Redis has stored.
+
+        If an earlier attempt made that plan, the steps are rebuilt from it.
+        """
         assert self.stored is not None
         if self.is_duplicate or self.stored != self.new:
             self.is_duplicate, self.steps = True, self._missing_steps(self._own(self.stored))
         self.result = StartedSequence(self.stored, self.is_duplicate, self._warnings())
 
     def finish(self) -> StartedSequence:
-        """Raises the first error, also of the accepted steps."""
+        """Returns the result, or raises the first error of the start or of one of its steps."""
         assert self.result is not None
         if isinstance(self.result, Exception):
             raise self.result
@@ -111,12 +124,16 @@ class SequenceStart:
             if each.refusal and not self._was_just_ended(each):
                 raise each.refusal.with_id(self.result.plan.id)
         if self.is_duplicate:
-            # A cancellation that came while a step was missing may expire before the step's time.
+            # A cancellation made while a step was missing may expire before that step is due, so
+            # apply it to the step's schedule now.
             self.builder.scheduler.end_if_cancelled([each.id for each in self.steps])
         return self.result
 
     def _warnings(self) -> tuple[str, ...]:
-        """Names the roles of people who are not stored. They may be by the time of their step."""
+        """Returns a warning for each role whose person is not stored.
+
+        That is no error, because the person may be stored before the step is due.
+        """
         return tuple(
             f"roles.{role}: names no stored person; store them before their step is due"
             for role, id in self.builder.request.roles.items()
@@ -124,6 +141,7 @@ class SequenceStart:
         )
 
     def _own(self, plan: SequencePlan) -> SequencePlan:
+        """Returns a stored plan if it was made for this request. Raises ``IdReused`` otherwise."""
         if plan.request_hash != self.builder.request.hash:
             raise IdReused(_REUSED).with_id(plan.id)
         return plan
@@ -141,9 +159,11 @@ class SequenceStart:
         return plan
 
     def _earlier_start(self, taken: Sequence[Submission]) -> datetime:
-        """Returns the start of the same request, from its plan or notes. Raises ``IdReused``.
+        """Returns the time at which this same request was first started.
 
-        That request may be running right now, or Redis may have lost its plan.
+        The first request may be running right now, or Redis may have lost its plan. Without a plan,
+        the time comes from the notes that Redis keeps of accepted steps. Raises ``IdReused`` if the
+        ids in ``taken`` belong to another request.
         """
         admissions, id = self.stores.admissions, self.builder.request.id
         if plan := self.stores.sequences.get(id):
@@ -163,7 +183,7 @@ class SequenceStart:
                 raise rate_exceeded(key, allowance)
 
     def _missing_steps(self, plan: SequencePlan) -> list[Submission]:
-        """Builds the steps of a stored plan again, as far as they could still be sent."""
+        """Builds the submissions for those steps of a stored plan that could still be sent."""
         erased = {key for key, each in self.people.items() if each.erased_since(plan.started_at)}
         now, retention = site_now() + _MARGIN, self.builder.settings.retention(PERSON)
         submissions = [
@@ -176,7 +196,10 @@ class SequenceStart:
         return submissions
 
     def _was_just_ended(self, refused: Submission) -> bool:
-        """Whether a step's id is only in use because an ending has cancelled it meanwhile."""
+        """Whether a step was refused as a reused id only because it has just been cancelled.
+
+        That happens if the sequence is acknowledged or cancelled during its start.
+        """
         if not isinstance(refused.refusal, IdReused):
             return False
         found = self.stores.ledger.cancellations(f"{ID} {refused.id}").values()
@@ -184,14 +207,15 @@ class SequenceStart:
 
 
 def store_sequences(starts: Sequence[SequenceStart]) -> list[StartedSequence | Exception]:
-    """Like ``run`` for each start of one key, with the round trips of new sequences shared.
+    """Starts several sequences of one API key, and returns each one's result or error.
 
-    The results are safe only after ``wait_for_disk``, also those of repeats.
+    New sequences share their round trips to Redis. Unlike ``run``, this does not wait for the disk:
+    the caller must call ``wait_for_disk`` before it reports success, also for repeats.
     """
     try:
         for group in _with_distinct_ids(starts):
             _store_plans(group)
-    except LedgerUnavailable as error:  # Each of the others would wait for the same timeout.
+    except LedgerUnavailable as error:  # Fail the rest too, or each would time out in turn.
         for each in starts:
             each.result = each.result or error
     if steps := [step for e in starts if isinstance(e.result, StartedSequence) for step in e.steps]:
@@ -202,7 +226,7 @@ def store_sequences(starts: Sequence[SequenceStart]) -> list[StartedSequence | E
 
 
 def _with_distinct_ids(starts: Sequence[SequenceStart]) -> Iterator[list[SequenceStart]]:
-    """Begins a new group at each repeated id, so that a repeat finds the first one's plan."""
+    """Splits the starts into groups of distinct ids, so that a repeat finds the earlier plan."""
     group: dict[str, SequenceStart] = {}
     for each in starts:
         if each.builder.request.id in group:
@@ -226,7 +250,11 @@ def _store_plans(starts: Sequence[SequenceStart]) -> None:
 def _together(
     starts: Sequence[SequenceStart], work: Callable[[Sequence[SequenceStart]], object]
 ) -> None:
-    """Works on those without a result. After an error it tries each alone, and notes its own."""
+    """Calls ``work`` once for all starts that have no result yet.
+
+    If that fails, it tries each start alone, and a start's own error becomes its result. An outage
+    of Redis is raised instead.
+    """
     pending = [each for each in starts if each.result is None]
     if pending and isinstance(error := attempt(partial(work, pending)), Exception):
         if type(error) is LedgerUnavailable:
@@ -275,7 +303,10 @@ def _add_plans(starts: Sequence[SequenceStart]) -> None:
 
 
 def attempt(work: Callable[[], _T]) -> _T | Exception:
-    """Returns any error, because even a bug that one request meets must not fail the others."""
+    """Returns the result of ``work``, or the exception that it raises.
+
+    It catches everything, because even a bug that one request meets must not fail the others.
+    """
     try:
         return work()
     except Exception as error:
@@ -283,12 +314,16 @@ def attempt(work: Callable[[], _T]) -> _T | Exception:
 
 
 def completable_until(step: PlannedStep, retention: float) -> datetime:
-    """Until when a repeated request stores a missing step. Later, its claim may have expired."""
+    """Returns the time until which a repeated request may still add a missing step.
+
+    Adding it later could send it twice: Redis remembers a send only for ``retention`` seconds. The
+    time is also no later than the step's expiry, or ``DEFAULT_GRACE`` after it was due.
+    """
     last = step.expires_at or step.at + DEFAULT_GRACE
     return min(last, step.at + timedelta(seconds=retention))
 
 
 def _start_time() -> datetime:
-    """The present, as exactly as a step's note keeps it."""
+    """Returns the current time in whole milliseconds, as Redis keeps it for an accepted step."""
     now = site_now()
     return now.replace(microsecond=now.microsecond // 1000 * 1000)

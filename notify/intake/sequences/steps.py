@@ -1,4 +1,10 @@
-"""Plans a request's sequence, and turns each step into a submission. It needs no server."""
+"""Expands a request to start a sequence into a plan, and into one request for each step.
+
+A sequence is a series of timed notifications, whose steps are listed in a file of the
+configuration. Each step sends a workflow (a template for several channels) to a person or a topic.
+The *plan* records when each step is due. Each step then becomes a ``Submission``, a validated
+request that ``starting`` publishes or schedules. Nothing here contacts a server.
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -37,7 +43,7 @@ from notify.templates.variables import VARIABLE_NAME
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StepBuilder:
-    """Expands a normalized request. An operator has no ``key``.
+    """Builds the plan and the steps of a normalized request. ``key`` is None for an operator.
 
     Methods raise ``InvalidNotification`` and ``NotAllowed``, which name the step, and
     ``ConfigError``.
@@ -51,7 +57,10 @@ class StepBuilder:
     trace: str | None = None
 
     def plan(self, people: Mapping[str, Person], start: datetime) -> SequencePlan:
-        """Plans a new sequence from its file. ``people`` are by hash, as far as they are stored."""
+        """Reads the sequence's file, and computes the plan for a start at the time ``start``.
+
+        ``people`` has the stored people by the hashes of their ids, and supplies their time zones.
+        """
         request = self.request
         file = load_sequence(self.settings.directory, request.sequence)
         check_roles(request, file)
@@ -88,9 +97,11 @@ class StepBuilder:
         )
 
     def submit(self, plan: SequencePlan, step: PlannedStep) -> Submission:
-        """Checks a step as of the sequence's start, so a repeat gives the same submission.
+        """Builds and validates the request for one step.
 
-        If the step is invalid, the submission has the error, since it may be stored already.
+        The step is checked as of the sequence's start, so a repeated request gives the same
+        submission. If the step's content is invalid, the error is put into the submission and not
+        raised, because an earlier request may have stored the step already.
         """
         with _naming(step.name):
             request = self._request(plan, step)
@@ -143,7 +154,7 @@ class StepBuilder:
         )
 
     def _variables(self, plan: SequencePlan, step: PlannedStep) -> dict[str, Any]:
-        """The variables that the step's workflow declares."""
+        """Returns the values of the variables that the step's workflow declares."""
         try:
             template = self.templates.get(step.workflow)
         except (ConfigError, InvalidNotification):  # Building the step reports that.
@@ -158,7 +169,11 @@ class StepBuilder:
         return {name: value for name, value in values.items() if name in template.variables}
 
     def _template(self, step: str, name: str) -> Template:
-        """A workflow that the file names is the site's mistake if it is missing."""
+        """Returns the template with a step's workflow.
+
+        If it is missing, the sequence's file is at fault and not the caller, so this raises
+        ``ConfigError``.
+        """
         try:
             template = self.templates.get(name)
             require_workflow(template)
@@ -169,12 +184,13 @@ class StepBuilder:
     def _refuse_unused_variables(self, file: SequenceFile) -> None:
         used = {name for each in file.steps for name in self.templates.get(each.workflow).variables}
         for name in sorted(self.request.variables.keys() - used - {e.of for e in file.steps}):
-            # Any other name may be personal data that was passed as a key by mistake.
+            # Quote only a well-formed name. Any other may be personal data that was passed as a key
+            # by mistake.
             field = f"variables.{name}" if VARIABLE_NAME.fullmatch(name.lower()) else "variables"
             raise InvalidNotification(field, "is used by no step")
 
     def _refuse_long_id(self, file: SequenceFile) -> None:
-        """Each step's id adds a colon and its name."""
+        """Refuses an id that leaves no room for the steps' ids, which add a colon and a name."""
         longest = min(
             (MAX_BROADCAST_ID if each.topic else MAX_RUN_ID) - len(each.name) - 1
             for each in file.steps
@@ -186,7 +202,7 @@ class StepBuilder:
     def _zone(self, id: str, people: Mapping[str, Person]) -> tzinfo | None:
         stored = people.get(person_key(id))
         given = self.request.to.get("zone") if id == self.request.person else None
-        with suppress(ValueError):  # Only a host with newer rules may know a stored zone.
+        with suppress(ValueError):  # This host's time zone data may lack a stored zone.
             if name := given or (stored and stored.zone):
                 return zone(name)
         return None
@@ -203,6 +219,7 @@ class StepBuilder:
 
 @contextmanager
 def _naming(step: str) -> Iterator[None]:
+    """Adds the step's name to a validation or permission error that is raised in the block."""
     try:
         yield
     except InvalidNotification as error:

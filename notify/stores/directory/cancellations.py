@@ -101,7 +101,7 @@ local function apply_cancellation(prefix, hash, fact, former)
 end
 """
 
-# The start of the scripts below. Its function ``store`` writes both forms of a cancellation.
+# The start of the scripts below. Its function ``store`` writes a cancellation to both keys.
 # KEYS: the hash that workers read, and the change log.
 # ARGV: the result of ``script_arguments``, and the change's author.
 PRELUDE: Final = (

@@ -8,9 +8,9 @@ in each *claim*, the Redis call that reserves a notification before a send. A Re
 had an archiver gives workers no position to remember, so nothing waits.
 
 The simple wait ends when the directory is restored. A *hold* is a wait that lasts until the results
-of sends and the schedules are restored too. It begins when Redis proves to be an older copy: its
-counter has fallen, or it has the mark that every backup contains. ``notify recover`` ends every
-hold. The archiver also ends one, unless Redis has a backup's mark.
+of sends and the schedules are restored too. A claim begins a hold if Redis proves to be an older
+copy: its counter has fallen, or it has the mark that every backup contains. ``notify recover`` ends
+every hold. The archiver also ends one, unless Redis has a backup's mark.
 
 The state is in the hash ``PREFIX:consent``, which has these fields:
 

@@ -1,9 +1,10 @@
 """Decides what a recipient's STOP or START reply does to the suppression of their number. No I/O.
 
 A suppression blocks sends to a number, and has one or more *causes*. A STOP adds a cause, and a
-later START lifts it. WhatsApp's opt-out of marketing and its opposite, a *resume*, work alike. A
-START lifts only the STOPs that were sent to the same tenant (a customer with its own provider
-account) and the same *purpose*, which is the categories and applications that a provider serves.
+later START lifts it. WhatsApp's opt-out of marketing and its opposite, a *resume*, work alike. As a
+rule, a START lifts only the STOPs that were sent to the same tenant (a customer with its own
+provider account) and to a provider with the same *purpose*, which is the categories and
+applications that the provider serves.
 
 Replies may arrive twice or out of order. So expiring Redis keys, called *marks*, remember each
 handled reply and the time of the latest START or resume.

@@ -1,12 +1,17 @@
-"""The suppression list: recipients that get nothing through a channel while they have a cause.
+"""The suppression list in Redis: the recipients that must not be sent to through a channel.
 
-A worker checks the list before each send, and adds to it from the outcome. A recipient who opted
-out, an address that does not exist and an endpoint that is gone are suppressed at once; an endpoint
-that only fails, after some days. Notifications for them are archived. A cause with the scope
-"optional" spares urgent notifications and those of required categories. An opt-out that a tenant's
-account has got stops only that tenant's messages.
+A suppression has one or more *causes*, such as a bounce or a STOP reply, and lasts until all are
+lifted. A worker checks the list before each send, and adds to it from the outcome. A recipient who
+has opted out, an address that does not exist and a webhook endpoint that is gone are suppressed at
+once. An endpoint that merely keeps failing is suppressed after some days; its consecutive failures
+are called a *streak*. Notifications for a suppressed recipient are archived unsent.
 
-Every change is a ``SuppressionEdit``, and goes through the change log (``changes``).
+A cause with the scope "optional" spares urgent notifications and those of required categories. A
+tenant (a customer on whose behalf an application sends) may have its own account at a provider, and
+an opt-out received through that account stops only that tenant's messages.
+
+Every change is a ``SuppressionEdit``, and goes through the change log (``changes``), from which the
+list can be restored.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -76,12 +81,15 @@ _OUR_FAULTS: Final = frozenset(
 
 
 def stops_endpoints(reason: str) -> bool:
-    """Whether a URL's suppression covers tenants' endpoints. Failing for others does not."""
+    """Whether a URL's suppression for this reason also stops tenants' endpoints with that URL.
+
+    It does, unless the URL was suppressed only because other webhooks to it have failed.
+    """
     return reason not in (Reason.ENDPOINT_GONE, ENDPOINT_FAILING)
 
 
 def _is_exempt(notification: Notification) -> bool:
-    """Whether suppressions do not apply: to a probe, or to a broadcast.
+    """Whether suppressions do not apply, as for an endpoint's probe or a broadcast as a whole.
 
     A broadcast's recipient is a placeholder, which a person may also have as their id.
     """
@@ -98,7 +106,10 @@ def _is_of_marketing(cause: SuppressionCause) -> bool:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Suppression:
-    """A recipient that gets nothing through a channel. The fields describe its widest cause.
+    """A recipient's entry in the suppression list of one channel.
+
+    ``reason``, ``source``, ``since`` and ``scope`` describe its widest cause, the one that stops
+    the most messages.
 
     ``source`` is a provider's name, "operator" or "notify"; ``by`` is a comment for people.
     ``recipient_key`` stands for the recipient where that must not be shown. ``unreported`` is set
@@ -122,7 +133,7 @@ class Suppression:
     """False if the site reads every scope of this channel as "all"."""
 
     def for_tenant(self, tenant: str | None) -> "Suppression | None":
-        """Returns it without other tenants' causes, or None if it has only those."""
+        """Returns the suppression without other tenants' causes, or None if no cause is left."""
         causes = tuple(each for each in self.causes if each.concerns(tenant))
         if len(causes) == len(self.causes):
             return self
@@ -141,7 +152,7 @@ class Suppression:
         )
 
     def stops(self, message: MessageClass) -> bool:
-        """Whether it stops the messages of this class. Call ``for_tenant`` first."""
+        """Whether the suppression stops messages of this class. Call ``for_tenant`` first."""
         return is_stopped(message, self.scope, [each.kind for each in self.causes])
 
     @property
@@ -176,14 +187,18 @@ class FailureStreak:
 
 
 class RecipientStatus(NamedTuple):
-    """What stops one notification to one address. ``erased`` means: after it was created."""
+    """What, if anything, keeps one notification from being sent to one address.
+
+    ``erased`` says that the address was erased at a privacy request after the notification was
+    created.
+    """
 
     suppression: Suppression | None = None
     erased: bool = False
 
 
 class _CauseDetails(NamedTuple):
-    """What is said about a new cause."""
+    """The details that a caller supplies for a new cause."""
 
     reason: str
     source: str
@@ -193,7 +208,7 @@ class _CauseDetails(NamedTuple):
 
 
 class _Inherited(NamedTuple):
-    """The causes of another channel that also cover a number."""
+    """Another channel whose causes also apply to a phone number, and the test for which ones do."""
 
     channel: str
     counts: Callable[[SuppressionCause], bool]
@@ -209,15 +224,16 @@ _UNHINDERED: Final = RecipientStatus()
 
 
 class SuppressionList:
-    """The suppressions of all channels. Thread-safe. Methods raise ``LedgerUnavailable``.
+    """Reads and changes the suppressions of all channels.
 
-    Every change is one atomic step. A recipient is found under any of its spellings. ``clock``
-    (epoch seconds) replaces the Redis server's clock, so that tests can let days pass.
+    Thread-safe. Methods raise ``LedgerUnavailable`` if Redis fails. Every change is one atomic
+    step, and a recipient is found under any of its spellings.
 
-    ``class_of`` says whether a message is required, urgent or marketing.
-    With ``unsubscribe_scope`` "all", every suppression of email is read as stopping everything.
-    ``channels`` returns the current settings, whose providers give a STOP its purpose.
-    ``route`` chooses those of them that may send a notification.
+    ``clock`` (epoch seconds) replaces the Redis server's clock, so that tests can let days pass.
+    ``class_of`` says whether a message is required, urgent or marketing. If ``unsubscribe_scope``
+    is "all", every suppression of an email address is read as stopping everything. ``channels``
+    returns the channels' current settings, whose providers determine which messages a STOP applies
+    to (see ``stop_replies``). ``route`` selects the providers that may send a notification.
     """
 
     def __init__(
@@ -246,7 +262,7 @@ class SuppressionList:
         self._streaks = f"{prefix}:f"
 
     def adopt(self, channels: Mapping[str, ChannelSettings]) -> None:
-        """Uses these channels' providers from now on, for a process that reloads only a part."""
+        """Uses these channels' settings from now on, in a process that has reloaded only those."""
         self._adopted.update(channels)
 
     # Before a send.
@@ -274,7 +290,7 @@ class SuppressionList:
         return Command("HGETALL", key, parse=parse, read_only=True)
 
     def in_force(self, recipients: Sequence[tuple[str, str]]) -> list[Suppression | None]:
-        """Like ``get_many``, including the STOPs that a channel takes over from another."""
+        """Like ``get_many``, but adds the STOPs that a channel inherits (``EARLIER_STOPS_OF``)."""
         return self._in_force([(*each, _EARLIER_STOPS.get(each[0])) for each in recipients])
 
     def _in_force(
@@ -290,6 +306,11 @@ class SuppressionList:
         return [command.reply for command in commands]
 
     def _inherited_by(self, notification: Notification) -> _Inherited | None:
+        """Returns which causes of another channel apply to this notification, if any.
+
+        An SMS that is a fallback for WhatsApp, and may be marketing, obeys WhatsApp's opt-out of
+        marketing.
+        """
         is_fallback = (
             notification.channel == "sms" and Conditions.of(notification.labels).after_whatsapp
         )
@@ -306,7 +327,7 @@ class SuppressionList:
     ) -> Command[_T]:
         """Reads a recipient's suppression, with the causes that it takes from another channel.
 
-        ``result`` gets that, and the mark of the recipient's erasure.
+        ``result`` builds the reply from that suppression and the time of the address's erasure.
         """
         other, name = inherited.channel, hash_recipient(channel, recipient)
 
@@ -326,8 +347,11 @@ class SuppressionList:
     def status_command(
         self, recipient: str, notification: Notification
     ) -> Command[RecipientStatus]:
-        """Reads the suppression and the erasure of the notification's recipient, or of a copy, with
-        one command for the claim's round trip."""
+        """Returns a command that reads whether a suppression or an erasure stops a notification.
+
+        ``recipient`` is the notification's own recipient, or an address in its ``cc`` or ``bcc``. A
+        worker adds the command to the round trip in which it claims the notification for sending.
+        """
         channel = notification.channel
         name = hash_recipient(channel, recipient)
 
@@ -340,7 +364,7 @@ class SuppressionList:
         if inherited := self._inherited_by(notification):
             status = partial(self._status, notification)
             return self._with_inherited(channel, recipient, inherited, status)
-        # The callback with a reply is erased with the number that has replied.
+        # A callback that forwards a reply is stopped by the erasure of the number that replied.
         sender = InternalLabels(notification.labels).reply_from if channel == _WEBHOOK else None
         keys = f"{self._suppressions}:{channel}:{name}", mark_key(self._prefix, sender or name)
         return scripts.STANDING.command(keys, (), parse, read_only=True)
@@ -385,9 +409,10 @@ class SuppressionList:
         return stop_replies.covers_own_message(stops, senders)
 
     def key(self, notification: Notification) -> str:
-        """Returns the Redis key by which the limits see that the notification is stopped.
+        """Returns the Redis key whose existence tells the rate limiter that a send is suppressed.
 
-        If that depends on the suppression's scope, the key never exists, and the claim decides.
+        If the answer depends on the suppression's scope, it returns a key that never exists. The
+        full check before the send (``status_command``) then decides.
         """
         channel = notification.channel
         essential = notification.is_urgent  # Classifying an urgent email would parse its headers.
@@ -408,7 +433,7 @@ class SuppressionList:
         return (self._command(scripts.END_STREAK, notification.channel, notification.recipient),)
 
     def record_copies(self, notification: Notification, accepted: Accepted) -> None:
-        """Suppresses the addresses of the copies that the provider has refused as dead."""
+        """Suppresses the ``cc`` and ``bcc`` addresses that the provider has refused as dead."""
         for each in (copy for copy in accepted.left_out if copy.suppress):
             notes = _CauseDetails(str(each.reason)[:32], accepted.provider[:32], each.code[:64])
             self._add(notification.channel, each.address, notes)
@@ -416,7 +441,7 @@ class SuppressionList:
     def record_failure(
         self, notification: Notification, failure: DeliveryFailure, provider: str
     ) -> Suppression | None:
-        """Returns the new suppression if this failure has caused one.
+        """Records a failed send, and returns the new suppression if the failure has caused one.
 
         An endpoint is suppressed when it has failed ``minimum_failures`` times without a success,
         over at least ``give_up_after``. A streak is forgotten after twice that time without a
@@ -441,10 +466,10 @@ class SuppressionList:
         return None
 
     def report(self, suppression: Suppression) -> Notification | None:
-        """Returns the notification that reports a disabled endpoint, or None if none is due.
+        """Returns the notification that tells operators of a disabled endpoint, if one is due.
 
-        The caller publishes it and then calls ``mark_reported``. It depends on the suppression's
-        day and not its time, so a second report for the same day and reason is a duplicate.
+        The caller publishes it and then calls ``mark_reported``. Its id has the suppression's day
+        but not its time, so a second report for the same day and reason is a duplicate.
         """
         channel, recipient = self._endpoints.report_channel, self._endpoints.report_recipient
         if not suppression.unreported or channel is None or recipient is None:
@@ -478,10 +503,12 @@ class SuppressionList:
         self._run(scripts.MARK_REPORTED, channel, recipient)
 
     def add_for(self, record: NotificationRecord, receipt: DeliveryReceipt) -> bool:
-        """Suppresses a record's recipient, who is known only masked; returns whether that is new.
+        """Suppresses a sent notification's recipient because of a provider's delivery receipt.
 
-        It works once for each notification and kind of receipt, so that a repeat cannot bring back
-        a suppression that a person has lifted.
+        Returns whether the recipient was not suppressed in that scope yet. ``record`` is the
+        archived notification, which has only the masked address and its hash. Each kind of receipt
+        takes effect once for each notification, so that a repeated receipt cannot bring back a
+        suppression that somebody has lifted.
         """
         channel, name = record.channel, record.recipient_key
         opted_out = receipt.state is ReceiptState.OPTED_OUT
@@ -509,13 +536,15 @@ class SuppressionList:
         return bool(self.editor.run(EditRequest(channel, name, decide, (done, started))))
 
     def apply_reply(self, reply: Reply) -> bool:
-        """Carries out a STOP or a START, and returns whether it has changed anything.
+        """Applies a recipient's STOP or START reply, and returns whether anything has changed.
 
-        Replies may be repeated and out of order: each works once, and for each purpose and tenant
-        the latest one decides. A START raises ``LedgerUnavailable`` while the STOP may exist only
-        in the archive.
+        Replies may be repeated and arrive out of order. Each takes effect once, and the latest one
+        decides for the providers and the tenant that it applies to (see ``stop_replies``). A START
+        raises ``LedgerUnavailable`` while Redis is being restored, because the STOP may exist only
+        in the SQL archive.
 
-        Each form of the number gets its own entry, so that a send still needs only one lookup.
+        In some countries a number has several forms. Each form gets its own entry, so that a send
+        needs only one lookup.
         """
         providers, requests = self._providers(reply.channel), []
         channels, forms = (reply.channel, *reply.also_for), all_forms(reply.channel, reply.sender)
@@ -532,7 +561,11 @@ class SuppressionList:
     def end_earlier_stops(
         self, channel: str, forms: Sequence[str], by: str, before: datetime | None = None
     ) -> bool:
-        """Frees a channel from the STOPs that it takes over, which stay for their own channel."""
+        """Stops applying another channel's STOPs to this channel, for these forms of a number.
+
+        The STOPs stay in force for their own channel; see ``stop_replies.EARLIER_STOPS_OF``.
+        Returns whether there were any.
+        """
         if (other := stop_replies.EARLIER_STOPS_OF.get(channel)) is None:
             return False
         decide = partial(stop_replies.confine_earlier_stops, by=by, before=before)
@@ -552,10 +585,11 @@ class SuppressionList:
         unreported: bool = False,
         scope: SuppressionScope = "all",
     ) -> Suppression | None:
-        """Adds a cause. Returns None if an earlier one already stops at least as much.
+        """Suppresses a recipient, or adds a cause to its suppression, and returns the suppression.
 
-        Raises ``InvalidInput`` for an invalid recipient, and for a ``reason``, ``source`` or ``by``
-        that cannot be shown.
+        Returns None if an earlier cause already stops at least as much. Raises ``InvalidInput`` for
+        an invalid recipient, and for a ``reason``, ``source`` or ``by`` that is unprintable or too
+        long.
         """
         if channel not in RECIPIENT_CHECKS:
             raise InvalidInput(f"must be one of {', '.join(RECIPIENT_CHECKS)}", field="channel")
@@ -586,10 +620,10 @@ class SuppressionList:
         return self.editor.run(EditRequest(channel, hash_recipient(channel, recipient), decide))
 
     def remove(self, channel: str, recipient: str, *, by: str = "") -> bool:
-        """Lifts every cause of each form of a recipient, and forgets the failures.
+        """Lifts every cause from each form of a recipient's address, and forgets its failures.
 
-        Returns False if there was none. People and applications use ``operations.suppressions``,
-        which spares opt-outs.
+        Returns False if there was no cause. Operators and applications use
+        ``operations.suppressions`` instead, which spares opt-outs.
         """
         forms = all_forms(channel, recipient)
         keys = [hash_recipient(channel, each) for each in forms]
@@ -625,8 +659,10 @@ class SuppressionList:
         return [found for name, fields in newest if (found := self._read(channel, name, fields))]
 
     def scan(self, channel: str) -> Iterator[Suppression]:
-        """Yields all suppressions of a channel, in no order. While the list changes, an entry may
-        come twice, but none that stays is missed."""
+        """Yields all suppressions of a channel, in no order.
+
+        While the list changes, an entry may be yielded twice, but no entry that stays is missed.
+        """
         index = f"{self._suppressions}:{channel}"
         with translated(self._redis.client):
             names = (name for name, _ in self._redis.client.zscan_iter(index, count=_PAGE))
@@ -640,7 +676,7 @@ class SuppressionList:
             return self._redis.client.zcard(f"{self._suppressions}:{channel}")
 
     def failing(self, channel: str, *, limit: int = 100) -> list[FailureStreak]:
-        """Returns recipients that only fail and are not suppressed yet, latest failure first."""
+        """Returns the streaks of recipients that are not suppressed yet, latest failure first."""
         return [
             FailureStreak(
                 channel=channel,
@@ -690,7 +726,7 @@ class SuppressionList:
         return settings.providers if settings else ()
 
     def _account_owner(self, message: Notification | NotificationRecord, provider: str) -> str:
-        """Returns the tenant through whose account a provider has got a message, or ""."""
+        """Returns the message's tenant if the provider sends with tenants' accounts, or else ""."""
         providers = self._providers(message.channel)
         is_own = any(each.name == provider and each.has_accounts for each in providers)
         return _tenant_of(message) if is_own else ""
@@ -739,7 +775,10 @@ def check_scope(channel: str, scope: str) -> None:
 
 
 def other_keys(found: Suppression | None) -> list[str]:
-    """Returns the hashes of the other forms of a suppression's number, if it has the number."""
+    """Returns the hashes of the other forms in which a suppressed phone number can be written.
+
+    The list is empty if the suppression does not have the number itself, as after an erasure.
+    """
     if found is None:
         return []
     return [hash_recipient(found.channel, e) for e in other_forms(found.channel, found.recipient)]

@@ -180,8 +180,7 @@ class TopicStore:
         return [each.reply for each in reads]
 
     def topics_of(self, key: str, after: str = "", limit: int = -1) -> list[Subscription]:
-        """Returns a person's subscriptions in order of topic, beginning after the topic ``after``.
-        """
+        """Returns a person's subscriptions, sorted by topic, from after the topic ``after``."""
         names: Command[list[str]] = Command(
             *("ZRANGEBYLEX", f"{self._prefix}:topics-of:{key}", f"({after}", "+"),
             *("LIMIT", 0, limit),

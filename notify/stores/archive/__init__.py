@@ -1,14 +1,16 @@
-"""The archive: records, dead letters and receipts in SQLite or PostgreSQL. SQL only.
+"""The archive: Notify's long-term storage, in SQLite or PostgreSQL. This package has only SQL.
 
-``database`` has the connections and transactions, and ``schema`` the tables.
+``database`` has the connections and transactions, ``schema`` defines the tables, and ``migrations``
+creates and upgrades them with Alembic.
 
-``letters`` holds the dead letters, and ``records`` the record of every notification. ``receipts``
-matches the providers' receipts with those records, and ``callbacks`` is the outbox of status
-callbacks. ``erasing`` removes one person, and ``copying`` moves the archive to another database.
-``migrations`` runs Alembic.
+``records`` stores a record of what became of every notification, and ``letters`` stores the dead
+letters, which are the notifications that Notify has given up on. ``receipts`` matches the
+providers' delivery reports with the records, and ``callbacks`` is the outbox of the webhooks that
+report a status to an application. ``erasing`` removes one person's data, and ``copying`` copies the
+archive to another database.
 
 The package ``archiver`` fills the archive, and ``batches`` keeps its tables in the same database.
-Workers never load this package.
+Workers, which send the notifications, never load this package.
 """
 
 from notify.stores.archive.erasing import Erasure, Mention, PrivacyStore

@@ -1,7 +1,11 @@
-"""The rows in the outbox of callbacks that report acknowledged and declined sequences.
+"""Stores the callbacks that tell an application that a sequence was acknowledged or declined.
 
-The transaction that moves such an ending from the change log also stores its row. A sequence
-has no record, so these rows have ids that no notification can have, and a purge of their own.
+A sequence is a workflow with timed steps, such as reminders, which a recipient can end by
+answering. That ending is written to the change log in Redis. The archiver process moves the log's
+changes to SQL, and in the same transaction it adds the webhook to the outbox of callbacks.
+
+Other rows of the outbox are deleted with the record of their notification. A sequence has no
+record, so its rows have ids that no notification can have, and are purged here.
 """
 
 import json
@@ -25,8 +29,9 @@ _PREFIX: Final = "sequence/"
 _ARE_OURS: Final = CALLBACKS.c.id.between(_PREFIX, f"{_PREFIX}g")  # a hash follows, in hex
 _PAGE: Final = 500
 _FIELDS: Final = ("acknowledged", "cancelled")
-# An archive that is behind Redis gets copies of the plans. An ending in them that is older
-# than this was reported already, and the ledger may no longer know its callback.
+# If the archive lacks changes that Redis has, the stored sequences are copied into the change log
+# again. An ending that is older than this when it is logged has been reported already. It is not
+# reported again, because Redis may no longer recognize that callback as a duplicate.
 _COPIES_REPORTED_FOR: Final = timedelta(days=1)
 
 
@@ -35,7 +40,7 @@ def insert_acknowledgements(
 ) -> None:
     """Stores a webhook for each sequence that these changes acknowledge or decline.
 
-    It must be called before the changes are saved.
+    Call this before the changes are saved, because changes that the archive has are skipped.
     """
     rows = [
         {
@@ -56,6 +61,7 @@ def insert_acknowledgements(
 def _new_endings(
     connection: Connection, changes: Sequence[Change]
 ) -> Iterator[tuple[SequencePlan, SequenceEnding, str]]:
+    """Yields the sequence's plan, its ending and the event to report, for each new ending."""
     ending_changes = (each for each in changes if each.set.keys() & _FIELDS)
     subjects = {each.subject for each in ending_changes if each.subject.startswith(SEQUENCES)}
     known = histories(connection, subjects) if subjects else {}
@@ -81,7 +87,10 @@ def _new_endings(
 
 
 def purge_acknowledgements(archive: Database, before: datetime, stop: Callable[[], bool]) -> None:
-    """Deletes the rows that were published before this time. It asks ``stop`` between pages."""
+    """Deletes the sequences' callbacks that were published before this time.
+
+    It deletes one page in each transaction, and ends early if ``stop`` returns true.
+    """
     old = select(CALLBACKS.c.seq).where(_ARE_OURS, CALLBACKS.c.published_at < micros(before))
     page = delete(CALLBACKS).where(CALLBACKS.c.seq.in_(old.limit(_PAGE)))
     while not stop():

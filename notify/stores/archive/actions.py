@@ -1,4 +1,9 @@
-"""The audit log: who did what, in the console and on the command line."""
+"""Writes and reads the audit log: who did what, in the web console and on the command line.
+
+Most entries are rows of the table ``actions``. The listing merges them with three other tables that
+name an actor: views of personal data ("reveals"), erasures of a person, and batches, which include
+replays of dead letters.
+"""
 
 import re
 from dataclasses import dataclass
@@ -26,7 +31,7 @@ from notify.stores.archive.database import Database
 from notify.stores.archive.schema import ACTIONS, BATCHES, ERASURES, REVEALS
 
 REPLAY_ACTION: Final = "dead replay"
-"""The subject of this action is the name of the replay."""
+"""The action of sending dead letters again. Its ``subject`` is the name of the replay."""
 _MAX_TEXT: Final = 500
 # Release 0.4 wrote a person's name, without quotes, among the options of this command.
 WITH_NAME: Final = "person set"
@@ -35,7 +40,11 @@ _NAME: Final = re.compile(r"(?s)--name .*?(?=(?: --[a-z]+(?: [^-\s]\S*)?)*$)")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ActionEntry:
-    """An entry of the audit log. ``action`` has the words of the command, like "batch pause"."""
+    """An entry of the audit log.
+
+    ``action`` has the words of the command, like "batch pause", and ``subject`` is what it acted
+    on.
+    """
 
     at: datetime
     actor: str
@@ -52,7 +61,10 @@ def store_action(
     detail: str,
     at: datetime | None = None,
 ) -> None:
-    """Records what somebody is about to do, or began ``at`` a time. Raises ``StoreUnavailable``."""
+    """Records what somebody is about to do, or what they began at the time ``at``.
+
+    API keys in the texts are masked. Raises ``StoreUnavailable``.
+    """
     texts = {"actor": actor, "action": action, "subject": subject, "detail": detail}
     values = {name: clean(without_api_keys(text), _MAX_TEXT) for name, text in texts.items()}
     with archive.writing() as connection:
@@ -60,7 +72,7 @@ def store_action(
 
 
 def was_done_since(archive: Database, action: str, subject: str, since: datetime) -> bool:
-    """Whether the log has such an entry. Raises ``StoreUnavailable``."""
+    """Whether this action on this subject was logged since then. Raises ``StoreUnavailable``."""
     columns = ACTIONS.c
     wanted = columns.subject == subject, columns.action == action, columns.at >= micros(since)
     with archive.reading() as connection:
@@ -76,16 +88,17 @@ def list_actions(
     action: str = "",
     subject: str = "",
 ) -> Page[ActionEntry, int]:
-    """Returns a page, newest first, and the ``before`` of the next one, in microseconds.
+    """Returns a page of entries, newest first, and the value of ``before`` for the next page.
 
-    Entries must contain the given texts; ``subject`` may also be in their detail. Raises
+    ``before`` is a time in microseconds. ``actor``, ``action`` and ``subject`` are case-insensitive
+    substrings that an entry must contain; ``subject`` may also match the entry's detail. Raises
     ``StoreUnavailable``.
     """
 
     def newest(limit: int | None, since: int = 0) -> Select[Any]:
         """Selects the newest matching entries of all tables.
 
-        Each table gives only its own newest, so that none is read to its end.
+        Each table is limited separately before they are merged, so that none is read to its end.
         """
         parts = []
         for source in _sources():
@@ -117,7 +130,7 @@ def masked_detail(row: Any) -> str:
 
 
 def _sources() -> list[Any]:
-    """The four tables that name an actor, with the columns of ``actions``."""
+    """Returns a query for each of the four tables of the log, with the columns of ``actions``."""
     actions, reveals, batches, erasures = ACTIONS.c, REVEALS.c, BATCHES.c, ERASURES.c
     shown = cast(reveals.letters, Text) + " shown"
     erased = cast(erasures.letters, Text) + " dead letters"

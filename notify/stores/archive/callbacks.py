@@ -1,8 +1,11 @@
-"""The transactional outboxes for status callbacks.
+"""Stores status callbacks in transactional outboxes until they are published to RabbitMQ.
 
-The transaction that changes a record also stores the webhook that reports the change. The archiver
-publishes these rows and then marks them. So a RabbitMQ outage delays no record, and a crash loses
-no callback.
+A callback is a webhook that tells an application what became of its notification. The transaction
+that changes the notification's record in the archive also stores that webhook as a row. The
+archiver process later publishes the rows, and then marks them as published. So a RabbitMQ outage
+delays no record, and a crash loses no callback.
+
+A callback's *name* is the name under which its destination is configured.
 """
 
 import json
@@ -33,7 +36,10 @@ from notify.stores.archive.schema import CALLBACKS, NOTIFICATIONS, RESULT_CALLBA
 
 Outbox = Table
 OUTBOXES: Final = (CALLBACKS, RESULT_CALLBACKS)
-"""Both have the same columns. ``records.result_callbacks`` fills the second."""
+"""The two outbox tables, which have the same columns.
+
+The second is for the results of workflows, and ``records.result_callbacks`` fills it.
+"""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -47,11 +53,14 @@ class WaitingCallback:
     webhook: str
     trace: str | None = None
     of_bulk_work: bool | None = None
-    """Whether the record's notification used the bulk queues."""
+    """Whether the notification that this callback reports on used the low-priority bulk queues."""
 
     @property
     def moved(self) -> bool:
-        """Whether the webhook uses the bulk queue. An opt-out never waits behind a campaign."""
+        """Whether the webhook is published to the bulk queue, as its notification was.
+
+        The report of an opt-out is the exception, so that it never waits behind a campaign.
+        """
         return bool(self.of_bulk_work) and self.state != OPTED_OUT
 
 
@@ -59,7 +68,7 @@ def insert_callbacks(connection: Connection, changes: Iterable[NotificationRecor
     """Stores a webhook for each of these changes whose notification names a callback."""
     rows = []
     for record in filter(is_reported, changes):
-        # The dead letter of an invalid message may hold what no webhook can.
+        # The record of an invalid message may have values that are not allowed in a webhook.
         with suppress(InvalidNotification):
             rows.append(
                 outbox_row(record, record.state.value, record.changed_at, callback_for(record))
@@ -73,7 +82,8 @@ def insert_click_callbacks(connection: Connection, clicked: Iterable[Notificatio
     for record in filter(is_reported, clicked):
         with suppress(InvalidNotification):
             webhook = click_callback_for(record, record.clicked_at or now)
-            # The row's time measures the outbox's delay, and a vendor may report a click late.
+            # The row gets the current time, not the click's: the outbox's delay is measured from
+            # it, and a vendor may report a click late.
             rows.append(outbox_row(record, CLICKED, now, webhook))
     insert_rows(connection, CALLBACKS, rows)
 
@@ -85,8 +95,10 @@ def add_opt_out_callback(
     at: datetime,
     identity: str = "",
 ) -> None:
-    """Stores the webhook that reports an opt-out to the record's application, unless it is
-    there."""
+    """Stores the webhook that reports an opt-out to the record's application.
+
+    Nothing is stored if the outbox already has a webhook with the same id.
+    """
     if not is_reported(record):
         return
     columns = CALLBACKS.c
@@ -100,6 +112,7 @@ def add_opt_out_callback(
 def outbox_row(
     record: NotificationRecord, state: str, at: datetime, webhook: Notification
 ) -> dict[str, Any]:
+    """Returns the row for a webhook that reports the event ``state`` of this record."""
     return {
         "id": record.id,
         "generation": record.generation,
@@ -148,7 +161,11 @@ def finish_callbacks(
 def published_callbacks(
     database: Database, outbox: Outbox
 ) -> Iterator[dict[str, tuple[int, str, datetime]]]:
-    """Yields pages of the published rows: each one's number, name and time, by its webhook's id."""
+    """Yields the published rows in pages.
+
+    A page maps each webhook's id to the row's ``seq``, the callback's name and the time of
+    publication.
+    """
     query = select(*outbox.c["seq", "name", "webhook", "published_at"])
     for rows in database.pages(query, outbox.c.seq, 500):
         yield {

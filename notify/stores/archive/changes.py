@@ -1,8 +1,15 @@
-"""The history of people, preferences and suppressions in SQL. It is never purged, only erased.
+"""Reads and writes the SQL copy of the change log, from which Redis can be restored.
 
-The same table has the expiring subjects, such as cancellations, which are purged.
+The change log is the history of people, preferences, suppressions and the like. Each change
+concerns one *subject*, which is one hash in Redis, and has the id of its *entry* in Redis's stream.
+The archiver process moves changes from that stream to this table. Replaying a subject's changes
+gives its current fields.
 
-Writers take turns: each locks a counter until it commits, and numbers its rows from that counter.
+The history has no retention limit, and only an erasure removes it. The exception is subjects that
+expire, such as cancellations, which are purged.
+
+Each row has a number, ``seq``. A writer locks a counter until it commits, and numbers its rows from
+that counter, so the numbers follow the order of the commits.
 """
 
 import json
@@ -31,7 +38,7 @@ def last_change(connection: Connection, *, lock: bool = False) -> int:
 
 
 def histories(connection: Connection, subjects: Collection[str]) -> dict[str, list[Change]]:
-    """Returns the changes of each subject, oldest first, and an empty list for any other."""
+    """Returns the changes of each subject, oldest first. An unknown subject has an empty list."""
     found: dict[str, list[Change]] = defaultdict(list)
     query = select(CHANGE_LOG).where(among(connection, _COLUMNS.subject, subjects))
     for row in sorted(connection.execute(query), key=lambda row: row.seq):
@@ -40,13 +47,13 @@ def histories(connection: Connection, subjects: Collection[str]) -> dict[str, li
 
 
 def latest_changes(connection: Connection, subject: str, limit: int) -> list[Change]:
-    """Returns a subject's newest changes first. An entry's id begins with its time."""
+    """Returns a subject's changes, newest first, by their entry ids, which begin with a time."""
     query = select(CHANGE_LOG).where(_COLUMNS.subject == subject).limit(limit)
     return [*map(_change, connection.execute(query.order_by(_COLUMNS.entry.desc())))]
 
 
 def current_states(connection: Connection, subjects: Collection[str]) -> list[SubjectState]:
-    """Returns what each subject's changes add up to."""
+    """Returns each subject's current fields, and the times of its first and last change."""
     found = histories(connection, subjects) if subjects else {}
     return [
         SubjectState(
@@ -67,13 +74,16 @@ def has_others(connection: Connection, seq: int, changes: Collection[Change]) ->
 
 
 def changes_after(connection: Connection, seq: int, limit: int) -> Sequence[Row[int, str, str]]:
-    """Returns ``seq``, ``subject`` and ``entry`` of the next changes."""
+    """Returns ``seq``, ``subject`` and ``entry`` of the changes that follow number ``seq``."""
     query = select(_COLUMNS.seq, _COLUMNS.subject, _COLUMNS.entry).where(_COLUMNS.seq > seq)
     return connection.execute(query.order_by(_COLUMNS.seq).limit(limit)).all()
 
 
 def changed_subjects(connection: Connection, seq: int, limit: int) -> Sequence[Row[int, str]]:
-    """Returns ``seq`` and ``subject`` of the next changes that are their subjects' last."""
+    """Returns the subjects that have changed after number ``seq``, in the order of the changes.
+
+    Each subject is listed once, with the number of its last change.
+    """
     later = CHANGE_LOG.alias().c
     is_last = ~exists().where(later.subject == _COLUMNS.subject, later.seq > _COLUMNS.seq)
     query = select(_COLUMNS.seq, _COLUMNS.subject).where(_COLUMNS.seq > seq, is_last)
@@ -81,7 +91,10 @@ def changed_subjects(connection: Connection, seq: int, limit: int) -> Sequence[R
 
 
 def subjects_after(connection: Connection, family: str, after: str, limit: int) -> list[str]:
-    """Returns the next subjects that begin with ``family``, which ends with a colon."""
+    """Returns a sorted page of the subjects that follow the subject ``after``.
+
+    Only those with the prefix ``family`` are returned. That prefix must end with a colon.
+    """
     query = select(_COLUMNS.subject).distinct().order_by(_COLUMNS.subject).limit(limit)
     within = _COLUMNS.subject > max(after, family), _COLUMNS.subject < f"{family[:-1]};"
     return [*connection.scalars(query.where(*within))]
@@ -90,7 +103,8 @@ def subjects_after(connection: Connection, family: str, after: str, limit: int) 
 def save_changes(connection: Connection, changes: Sequence[Change], last: int) -> int:
     """Adds the changes that are new, numbered after ``last``, and returns the last number.
 
-    An erasure replaces its subject's earlier rows with one row for what remains, if anything does.
+    A change that erases personal data deletes its subject's earlier rows. If any fields survive the
+    erasure, one row with those fields replaces them.
     """
     known = histories(connection, {each.subject for each in changes})
     new: dict[tuple[str, str], Change] = {}
@@ -119,7 +133,7 @@ def save_changes(connection: Connection, changes: Sequence[Change], last: int) -
 
 
 def is_new(change: Change, history: Sequence[Change]) -> bool:
-    """Whether a change from the log is neither in its subject's history nor erased from it."""
+    """Whether a change still has to be stored: the history has neither it nor a later erasure."""
     return not any(
         each.entry == change.entry
         or (each.mode is ChangeMode.FORGET and _order(each) > _order(change))

@@ -1,4 +1,9 @@
-"""Converts texts to the forms that columns store."""
+"""Makes arbitrary text safe to store in the archive's columns.
+
+Text from outside may have characters that the database rejects, or be too long for an index. Either
+would fail the whole transaction. Queries convert their search values in the same way, so that those
+match what was stored.
+"""
 
 from typing import Any, Final
 

@@ -1,6 +1,12 @@
-"""The SQL of kept content.
+"""Stores the content of sent messages, so that it can be viewed or sent again later.
 
-A row of ``meta`` has the table's size. Every writer locks that row first, so writers take turns.
+A notification's *record* in the archive has only its outcome. If a site also keeps the content, the
+archiver process stores a compressed *copy* of each sent message here. Copies are deleted when they
+expire, when the table exceeds its size limit, or when their person is erased. Addresses and people
+are identified by hashes, which are called keys.
+
+A row of the table ``meta`` has the total size of the copies. Every writer locks that row first, so
+only one writes at a time.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -21,9 +27,10 @@ _SIZE_ROW: Final = "content_bytes"
 PAGE: Final = 1000
 # About what a row's other columns and its index entries occupy.
 _ROW_BYTES: Final = 250
-# A record that a recovery has rebuilt may have a less precise time.
+# A copy belongs to a record if their times of acceptance differ by at most this many microseconds.
+# A record that was rebuilt after a data loss may have a less precise time.
 _SAME_TIME: Final = 1_000_000
-# A row may have a megabyte.
+# The page size for reading contents. It is small, because one row may hold a megabyte.
 _CONTENTS_AT_ONCE: Final = 50
 _KEPT: Final = KEPT_CONTENT.c
 _HEAD: Final = _KEPT["seq", "created_at", "recipient_key", "person_key", "others"]
@@ -35,7 +42,11 @@ _SIZE: Final = select(META.c.value).where(META.c.name == _SIZE_ROW)
 
 
 class ContentHead(NamedTuple):
-    """Whom a stored copy concerns. ``seq`` is also about when it was stored, in microseconds."""
+    """A stored copy without its content: its number, and the hashes of whom it was sent to.
+
+    ``others`` are an email's further addressees. The number ``seq`` is also the approximate time at
+    which the copy was stored, in microseconds.
+    """
 
     seq: int
     created_at: int
@@ -81,7 +92,10 @@ class ContentStore(Database):
         return None if row is None else (_head(row), bytes(row.content))
 
     def heads(self, after: int, before: int) -> list[tuple[ContentHead, bool]]:
-        """Returns a page of the copies between two numbers, each with whether it has a record."""
+        """Returns a page of the copies whose ``seq`` lies between ``after`` and ``before``.
+
+        Each comes with a flag that says whether its notification has a record.
+        """
         records = NOTIFICATIONS.c
         # PostgreSQL would turn EXISTS into a join, for which it may read all records.
         recorded = select(func.count()).where(
@@ -119,6 +133,7 @@ class ContentStore(Database):
             return sorted({seq for e in conditions for seq in connection.scalars(query.where(e))})
 
     def numbers_of(self, copies: Collection[KeptCopy]) -> list[int]:
+        """Returns the ``seq`` of each of these copies that is stored."""
         wanted = {each[:3] for each in copies}
         with self.reading() as connection:
             rows = _with_ids(connection, {each.id for each in copies})
@@ -137,14 +152,14 @@ class ContentStore(Database):
         return total
 
     def remove_expired(self, now: datetime) -> int:
-        """Deletes a page of the copies that have expired by then."""
+        """Deletes one page of the copies that have expired by ``now``, and returns their number."""
         query = select(_KEPT.seq).where(_KEPT.expires_at <= micros(now))
         with self.reading() as connection:
             seqs = connection.scalars(query.order_by(_KEPT.expires_at).limit(PAGE)).all()
         return self.remove(seqs)
 
     def remove_excess(self, budget: int) -> int:
-        """Deletes the oldest copies until the rest fit so many bytes, and returns their number."""
+        """Deletes the oldest copies until the rest fit in ``budget`` bytes; returns how many."""
         total, oldest = 0, select(_KEPT.seq, _KEPT.size).order_by(_KEPT.seq).limit(PAGE)
         while True:
             with self.reading() as connection:
@@ -158,7 +173,7 @@ class ContentStore(Database):
             )
 
     def recount(self) -> None:
-        """Corrects the table's size, which is wrong after a restore or a rollback."""
+        """Recomputes the total size, which is wrong after a restore or a release's rollback."""
         with self.writing() as connection:
             _add_to_size(connection, 0)
             size = int(connection.scalar(select(func.sum(_KEPT.size))) or 0)
@@ -169,6 +184,7 @@ class ContentStore(Database):
 
 
 def _add_to_size(connection: Connection, size: int) -> None:
+    """Adds to the stored total size, and locks its row. Callers add 0 just to take the lock."""
     connection.execute(_ADD_TO_SIZE, {"bytes": size})
 
 

@@ -1,8 +1,9 @@
-"""Copies an archive to another database, completely or not at all.
+"""Copies the archive to another database, for example from SQLite to PostgreSQL.
 
 The copy reads one snapshot of the source and writes in one transaction of the target, so an
-interrupted copy leaves nothing behind and can be started again. Rows keep their numbers, and the
-numbers of deleted rows are not reused, because people may have noted them.
+interrupted copy leaves no data behind and can be started again. Rows keep their numbers. The
+numbers of deleted rows are not reused either, because operators refer to dead letters by number and
+may have written one down.
 """
 
 from collections.abc import Callable
@@ -73,7 +74,7 @@ def check_target(database: Database) -> None:
 def _tables(connection: Connection) -> list[Table]:
     """Returns those of Notify's tables that exist in this database.
 
-    An archive that any earlier release has made lacks the tables of later additions.
+    An archive that an earlier release has made may lack tables that were added later.
     """
     names = inspect(connection).get_table_names()
     own = (each for each in METADATA.sorted_tables if each.name in names)

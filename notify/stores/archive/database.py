@@ -1,4 +1,10 @@
-"""Connections and transactions on SQLite and PostgreSQL, and the translation of their errors."""
+"""Opens connections and transactions to the archive, Notify's database in SQLite or PostgreSQL.
+
+Every SQL store builds on ``Database``. It hides the differences between the two databases, and sets
+them up so that commits are durable and a dead server is noticed. It turns the drivers' errors into
+``StoreUnavailable``, without the personal data that they may quote. The module also has helpers
+that read and write many rows with one statement.
+"""
 
 import json
 import logging
@@ -61,7 +67,9 @@ log = logging.getLogger(__name__)
 
 RowValues: TypeAlias = Mapping[str, Any]
 
-# A value of PostgreSQL is at most 1 GB; the largest message that RabbitMQ takes is an eighth.
+# Rows are sent as JSON arrays, each of which ends with the row that takes it past this size. That
+# stays below PostgreSQL's limit of 1 GB for a value, since the largest message that RabbitMQ
+# accepts is an eighth of that.
 _MAX_JSON_BYTES: Final = 64_000_000
 _MAX_PARAMETERS: Final = 2000
 _MAX_LOG_BYTES: Final = 48 * 1024 * 1024
@@ -72,7 +80,7 @@ _MAX_OVERFLOW: Final = 40
 _WRITES: Final = "notify_writes"
 _SINGLE: Final = "notify_single_statement"
 _DRIVER: Final = "postgresql+psycopg"
-# With these we notice a server that vanished silently within a minute, not after hours.
+# With these options, a server that vanishes silently is noticed within a minute, not after hours.
 _CONNECTION_OPTIONS: Final = {
     "application_name": "notify",
     "connect_timeout": "10",
@@ -89,9 +97,10 @@ set_config('tcp_keepalives_count', '3', true)
 """
 # JIT compilation would add 100 ms to queries that take a few.
 _READ_SETTINGS: Final = f"SELECT set_config('jit', 'off', true), {_NOTICE_A_DEAD_CLIENT}"
-# Writers wait for a lock as long as on SQLite, and always commit synchronously. They block each
-# other, so the server also ends one that leaves an answer unacknowledged, or that stays silent
-# while its connection is alive: a frozen process, or a dead host behind PgBouncer.
+# Writers wait for a lock as long as on SQLite, and always commit synchronously. A stuck writer
+# blocks all others, so the server also ends its session if a response stays unacknowledged for 25
+# s, or if its transaction is idle for two minutes. The latter catches a frozen process, and a dead
+# host behind PgBouncer, whose connections still look alive.
 _WRITE_SETTINGS: Final = f"""
 SELECT set_config('lock_timeout', '{_BUSY_SECONDS:.0f}s', true), {_NOTICE_A_DEAD_CLIENT},
        set_config('tcp_user_timeout', '25s', true),
@@ -104,8 +113,9 @@ SELECT set_config('lock_timeout', '0', true), set_config('statement_timeout', '0
        set_config('idle_in_transaction_session_timeout', '0', true)
 """
 
-# The SQLSTATE classes whose first line names only tables, roles, files and limits: connections,
-# transactions, logins, names, resources, states, operators, the system.
+# The SQLSTATE classes whose messages are safe to show, because their first line names only tables,
+# roles, files and limits. They are errors of connections, transactions, logins, names, resources,
+# object states, operator intervention and the system.
 _SAFE_SQLSTATES: Final = ("08", "25", "28", "3D", "40", "42", "53", "55", "57", "58")
 _READ_ONLY_SQLSTATE: Final = "25006"
 _MAX_MESSAGE: Final = 300
@@ -116,7 +126,7 @@ _REFUSED: Final = re.compile(
 )
 
 _TIME_LIMIT: Final[ContextVar[float | None]] = ContextVar("time_limit", default=None)
-# SQLite looks at the clock after so many steps of its virtual machine: every few milliseconds.
+# SQLite checks the time limit after this many steps of its virtual machine: every few milliseconds.
 _STEPS_PER_CHECK: Final = 100_000
 
 
@@ -155,19 +165,19 @@ class Database:
 
     @property
     def write_pause(self) -> float:
-        """The seconds that a job with a backlog waits between its write transactions.
+        """The seconds that a job with a backlog should wait between its write transactions.
 
-        SQLite has no queue of writers. The others try for the lock ten times a second, and must
-        find it free.
+        SQLite does not queue writers. Waiting writers poll for the lock ten times a second, and
+        would never get it without such a pause.
         """
         return 0.1 if self.dialect == "sqlite" else 0.0
 
     def on_failure(self, listener: Callable[[StoreUnavailable], None]) -> None:
-        """Reports each failed access by any store that shares these connections."""
+        """Calls ``listener`` after each failed access by any store on these connections."""
         self._listeners.append(listener)
 
     def on_write(self, listener: Callable[[], None]) -> None:
-        """Reports the end of each write transaction by any store that shares these connections."""
+        """Calls ``listener`` after each write transaction by any store on these connections."""
         self._write_listeners.append(listener)
 
     def create(self) -> None:
@@ -180,13 +190,13 @@ class Database:
             if is_newest and additions.are_complete(connection):
                 return
         with self.writing() as connection:
-            # Migrating a million letters takes minutes, and other processes wait that long.
+            # Migrating a million rows takes minutes, and other processes must wait that long.
             disable_timeouts(connection)
             migrations.migrate(connection, migrations.NEWEST)
             additions.add_missing(connection)
 
     def postgresql_identity(self) -> str:
-        """Returns what tells this database from all others, through any address or replica."""
+        """Returns a text that identifies this database, whichever address or replica is used."""
         names = "current_database(), current_schema()"
         query = f"SELECT system_identifier, {names} FROM pg_control_system()"
         allowed = "SELECT has_function_privilege('pg_control_system()', 'EXECUTE')"
@@ -204,7 +214,7 @@ class Database:
     def pages(
         self, query: Select[Any], key: ColumnElement[int], size: int
     ) -> Iterator[Sequence[Any]]:
-        """Yields a query's rows in pages, each read in a transaction that has ended by then.
+        """Yields a query's rows in pages. No transaction is open while the caller has a page.
 
         ``key`` is a selected column of unique positive numbers, and gives the order.
         """
@@ -219,9 +229,10 @@ class Database:
             after = getattr(rows[-1], key.name)
 
     def query(self, statement: Executable) -> Sequence[Any]:
-        """Runs one quick query, on SQLite without a transaction.
+        """Runs one quick query and returns its rows. On SQLite it opens no transaction.
 
-        PostgreSQL needs one, to tell a server that waits for a lock from one that has vanished.
+        On PostgreSQL it does, because beginning a transaction tells us the server's process id.
+        That is needed to distinguish a server that waits for a lock from one that has vanished.
         """
         with self._access(), self._single.connect() as connection:
             return connection.execute(statement).all()
@@ -287,7 +298,7 @@ class Database:
 
 @contextmanager
 def time_limit(seconds: float) -> Iterator[None]:
-    """Gives each read transaction in this context so long, whichever store opens it."""
+    """Limits each read transaction in this context to ``seconds``, whichever store opens it."""
     token = _TIME_LIMIT.set(seconds)
     try:
         yield
@@ -337,7 +348,7 @@ def avoid_sorting(connection: Connection) -> None:
 
 
 def chunks(values: Collection[Any]) -> list[list[Any]]:
-    """Splits the values, because a statement can have only so many parameters."""
+    """Splits the values into lists that stay within a statement's limit on parameters."""
     listed = list(values)
     return [listed[n : n + _MAX_PARAMETERS] for n in range(0, len(listed), _MAX_PARAMETERS)]
 
@@ -480,13 +491,17 @@ def _connect(url: str, arguments: Sequence[Any], options: Mapping[str, Any]) -> 
 
 
 def _forget_transaction(driver: Any, _: Any) -> None:
+    """Resets the state of a ``WatchedConnection`` when it returns to the pool."""
     if driver is not None:
         driver.backend, driver.is_patient = None, False
 
 
 def _reconnect_if_read_only(context: ExceptionContext) -> None:
-    """Replaces all pooled connections. They pass the ping, but stay read-only after the cause has
-    gone: they keep their server, its settings, or the mode in which they opened the file."""
+    """Discards all pooled connections after an error that says that the database is read-only.
+
+    Such connections pass the pool's ping, but stay read-only after the cause has gone: they keep
+    their server, its settings, or the mode in which they opened the file.
+    """
     error = context.original_exception
     read_only_file = getattr(error, "sqlite_errorname", "").startswith("SQLITE_READONLY")
     if read_only_file or getattr(error, "sqlstate", None) == _READ_ONLY_SQLSTATE:
@@ -494,7 +509,10 @@ def _reconnect_if_read_only(context: ExceptionContext) -> None:
 
 
 def _begin_on_postgresql(connection: Connection) -> None:
-    """Makes our commits survive a power cut, whatever the server's settings are."""
+    """Applies the settings for a read or a write transaction, and saves the server's process id.
+
+    They make a commit survive a power cut, whatever the server's own settings are.
+    """
     writes = connection.get_execution_options().get(_WRITES)
     driver: Any = connection.connection.driver_connection
     settings = _WRITE_SETTINGS if writes else _READ_SETTINGS
@@ -576,8 +594,11 @@ def _use_wal(connection: sqlite3.Connection) -> None:
 
 
 def _begin_on_sqlite(connection: Connection) -> None:
-    """Takes the write lock at the start of a write transaction. A transaction that reads first
-    fails without waiting if another one has written in between."""
+    """Begins a transaction, and takes the write lock at once if it is a write transaction.
+
+    Otherwise a transaction that reads first would fail at its first write, without waiting, if
+    another one had written in between.
+    """
     options = connection.get_execution_options()
     if not options.get(_SINGLE):
         connection.exec_driver_sql("BEGIN IMMEDIATE" if options.get(_WRITES) else "BEGIN")

@@ -1,12 +1,16 @@
-"""Finds one person in the archive, erases them, and records a proof of the erasure.
+"""Finds one person's data in the archive, erases it, and records a proof of the erasure.
 
-An erased letter stays as a stub for statistics: channel, reason, provider, code, template, batch,
-schedule and times. It also keeps its identity, a hash, so that a redelivered copy is recognised
-and does not bring the person back. Their records are deleted.
+The privacy commands use this to export and to erase personal data. The archive has *records*, which
+say what became of each notification, and dead *letters*, which are undeliverable notifications with
+their content. A *run* is one workflow sent to one person, and a *copy* is an email's cc or bcc.
 
-Only somebody who can name the person can find the record of the erasure. The proof is a slow hash
-(scrypt), salted with a key of this archive: trying one phone number takes a tenth of a second, and
-trying all of them would take decades.
+The person's records are deleted. An erased letter stays as a stub for statistics: channel, reason,
+provider, code, template, batch, schedule and times. The stub also keeps its identity, a hash, so
+that the same letter is recognized if RabbitMQ redelivers it, and is not stored again.
+
+Only somebody who can name the person can find the proof of their erasure. The proof is a slow hash
+(scrypt) of who was erased, salted with a key of this archive: trying one phone number takes a tenth
+of a second, and trying all of them would take decades.
 """
 
 import hashlib
@@ -78,7 +82,7 @@ from notify.stores.archive.schema import (
 )
 
 NameTest: TypeAlias = Callable[[str], bool]
-"""Whether a text names the person."""
+"""A predicate that says whether a text contains the person's address or id."""
 
 _PAGE_SIZE: Final = 500
 _PAGE_CHARACTERS: Final = 16_000_000
@@ -86,7 +90,8 @@ _ROWS_PER_TRANSACTION: Final = 100
 _MAX_BATCHES: Final = 1000
 _PROOF: Final = "proof"
 _SCRYPT_COST: Final = {"n": 1 << 15, "r": 8, "p": 1, "maxmem": 1 << 26, "dklen": 32}
-# Tables that are not scrubbed: letters, content and labels are erased, and the rest name nobody.
+# The tables that ``scrub`` skips. Letters, content and labels are erased in other ways, and the
+# remaining tables name nobody.
 _NOT_SCRUBBED: Final = (
     "dead_letters",
     "dead_labels",
@@ -101,8 +106,8 @@ _NOT_SCRUBBED: Final = (
 _TEXTS: Final = (
     *("id", "recipient", "detail", "notification", "attempts", "labels", "headers", "trace"),
 )
-# A stub keeps these fields, but only if they match the patterns below: a foreign publisher may have
-# put anything there.
+# A stub keeps these fields, but only if they match the patterns below: a program that publishes
+# directly to RabbitMQ may have put personal data there.
 _KEPT: Final = ("channel", "priority", "provider", "template", "batch", "schedule")
 _KEPT_OF_ATTEMPTS: Final = ("generation", "attempt", "at", "provider", "outcome", "reason", "ms")
 _CODE: Final = re.compile(r"[A-Za-z_]{0,32}[0-9]{0,6}(?:\.[0-9]{1,3}){0,2}")
@@ -110,7 +115,8 @@ _CODE: Final = re.compile(r"[A-Za-z_]{0,32}[0-9]{0,6}(?:\.[0-9]{1,3}){0,2}")
 _NAME: Final = re.compile(r"(?=.*[A-Za-z])[\w.\-]{1,96}")
 _HASH: Final = re.compile("[0-9a-f]{32}")
 _TIME: Final = re.compile(r"[0-9]{4}-[0-9T:.+Z\-]{6,40}")
-# Almost any word is a valid id of a person, including a phone number in an invalid spelling.
+# The address validator of each channel, except those that are addressed by a person's id. Almost
+# any word is a valid id, including a phone number in an invalid spelling.
 _ADDRESS_CHECKS: Final = {
     name: spec.recipient.problem
     for name, spec in CHANNEL_SPECS.items()
@@ -128,10 +134,10 @@ _STUB: Final[Mapping[str, Any]] = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Mention:
-    """A letter that names the person without having their recipient hash.
+    """A dead letter whose text names the person, but whose recipient hash is not theirs.
 
-    ``theirs`` is true if it is addressed to them in an invalid spelling or in a run's ``to``, or
-    if it is an unreadable message without a valid recipient.
+    ``theirs`` is true if the letter was nevertheless meant for the person: it is addressed to them
+    in an invalid spelling or in a run's ``to``, or it is unreadable and has no valid recipient.
     """
 
     seq: int
@@ -141,7 +147,7 @@ class Mention:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Erasure:
-    """The record of one erasure. ``details`` count what was erased in each location."""
+    """A past erasure. ``details`` counts what was erased in each place where data is stored."""
 
     at: datetime
     actor: str
@@ -151,8 +157,12 @@ class Erasure:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LetterHead:
-    """Whom a letter is for, as hashes: its recipient, its run's person, its copies, and the people
-    whom its broadcast lists. For the callback with a reply, ``key`` is the replying number's."""
+    """The hashes of everybody whom a dead letter concerns, to check them against erasures.
+
+    ``key`` is the recipient's hash. If the letter is a callback that forwards a reply, it is the
+    hash of the number that replied. ``person`` is the person of the letter's run, ``copies`` are an
+    email's further addressees, and ``listed`` are the people whom a broadcast lists.
+    """
 
     seq: int
     key: str | None
@@ -160,7 +170,7 @@ class LetterHead:
     copies: tuple[str, ...]
     listed: tuple[str, ...]
     about: str | None = None
-    """The first person of its sequence, if it is a step for somebody else."""
+    """For a step of a timed workflow that goes to somebody else: the person whom it is about."""
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -170,14 +180,14 @@ class LetterHead:
 class PrivacyStore(Database):
     """Finds and erases personal data in the archive.
 
-    Callers describe a person by ``keys``, their recipient hashes, and by a predicate that says
-    whether a text names them.
+    Callers describe a person by ``keys``, the hashes of their addresses; by ``people``, the hashes
+    of their ids; and by ``names``, a predicate that says whether a text names them.
     """
 
     def letters(self, keys: Sequence[str], people: Sequence[str] = ()) -> Iterator[ArchivedLetter]:
-        """Yields the letters addressed to the person, and those with their replies, oldest first.
+        """Yields the letters that are addressed to the person or have their replies, oldest first.
 
-        With the hashes of ``people``, also the messages of their runs, to whatever address.
+        With ``people``, it also yields the messages of their runs, whatever address those went to.
         """
         columns = DEAD_LETTERS.c
         labelled = (
@@ -193,7 +203,10 @@ class PrivacyStore(Database):
         return (row for row in rows if row.letter.kind is not Kind.BROADCAST)
 
     def letters_about(self, people: Sequence[str], until: datetime | None = None) -> list[int]:
-        """Returns the numbers of the letters of steps that their sequences have sent to others."""
+        """Returns the numbers of the letters that are about these people, but went to others.
+
+        These are steps of a sequence (a workflow with timed steps) that notify somebody else.
+        """
         columns = DEAD_LETTERS.c
         labelled = LABELS.c.name == ABOUT_LABEL, LABELS.c.value.in_(people)
         query = select(columns.seq).where(
@@ -203,14 +216,16 @@ class PrivacyStore(Database):
         return [row.seq for row in self._letter_rows(query)] if people else []
 
     def records(self, keys: Sequence[str], people: Sequence[str] = ()) -> list[NotificationRecord]:
-        """Returns the records of what was addressed to the person, oldest first. ``people`` is as
-        for ``letters``."""
+        """Returns the records of what was addressed to the person, oldest first.
+
+        As with ``letters``, that includes their replies and, with ``people``, their runs' messages.
+        """
         columns, listed = NOTIFICATIONS.c, NOTIFICATION_LABELS.c
         theirs: ColumnElement[bool] = columns.recipient_key.in_(keys)
         labels = [label_key(PERSON_LABEL, each) for each in people]
         if labels := labels + [label_key(REPLY_FROM_LABEL, each) for each in keys]:
             labelled = listed.label.in_(labels)
-            # Only the latest generation of an id is listed by its labels.
+            # A replayed id has several records, but the label index has only the latest.
             latest = select(columns.id).where(columns.seq.in_(select(listed.seq).where(labelled)))
             seqs = (select(columns.seq).where(each) for each in (theirs, columns.id.in_(latest)))
             theirs = columns.seq.in_(union(*seqs))
@@ -233,9 +248,9 @@ class PrivacyStore(Database):
         return [row.seq for row in rows if letter_without_copy(row.notification, keys)]
 
     def erase_copies(self, keys: Sequence[str], until: datetime | None = None) -> int:
-        """Removes the person's copies from letters and records.
+        """Removes the person from the cc and bcc of letters and records.
 
-        Returns how many of both changed.
+        Returns the total number of changed letters and records.
         """
         seqs = self.copied_letters(keys, until)
         records = [e for e in self.copied_records(keys) if until is None or e.created_at <= until]
@@ -253,8 +268,11 @@ class PrivacyStore(Database):
             erase_in_letters(connection, keys, [seq])
 
     def heads(self, after: int) -> list[LetterHead]:
-        """Returns a page of the letters after this number. After a number that the archive has not
-        reached, as when it was restored from a backup, they begin with the first."""
+        """Returns whom each letter concerns, for a page of the letters after this number.
+
+        If ``after`` is above the archive's last number, as after a restore from a backup, the page
+        begins with the first letter.
+        """
         columns = DEAD_LETTERS.c
         copied = case((or_(*map(columns.notification.contains, COPY_MARKS)), columns.notification))
         query = select(columns.seq, columns.channel, columns.recipient_key, columns.labels, copied)
@@ -277,7 +295,7 @@ class PrivacyStore(Database):
             ]
 
     def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:
-        """Yields the other letters that name the person. This reads the whole archive."""
+        """Yields the letters that name the person but lack their hash. This reads all letters."""
         columns = DEAD_LETTERS.c
         texts = [columns[name] for name in _TEXTS]
         for row in self._letter_rows(
@@ -286,7 +304,7 @@ class PrivacyStore(Database):
             if row.recipient_key in keys:
                 continue
             stored = row._asdict()
-            # A copy is no mere mention: ``erase_copies`` removes it.
+            # An address in cc or bcc does not count as a mention: ``erase_copies`` removes it.
             stored["notification"] = letter_without_copy(row.notification, keys) or row.notification
             found = [_unescape(stored[name]) for name in _TEXTS if stored[name]]
             if row.raw is not None:
@@ -309,7 +327,10 @@ class PrivacyStore(Database):
             after = rows[-1].seq
 
     def texts(self, keys: Sequence[str], names: NameTest) -> dict[str, int]:
-        """Counts the rows that name the person in each other table, except their own records."""
+        """Counts by table the rows that name the person, in the tables that ``scrub`` covers.
+
+        The records of notifications to the person are not counted.
+        """
         tables = [table for table in METADATA.sorted_tables if table.name not in _NOT_SCRUBBED]
         tables += self._kept_tables()
         only = {NOTIFICATIONS: [NOTIFICATIONS.c.recipient_key.not_in(keys)]}
@@ -320,7 +341,7 @@ class PrivacyStore(Database):
         return {name: number for name, number in found.items() if number}
 
     def files(self) -> list[str]:
-        """The files that batches were sent from."""
+        """Returns the paths of the files that recent batches were sent from."""
         query = select(BATCHES.c.source).order_by(BATCHES.c.created_at.desc()).limit(_MAX_BATCHES)
         with self.reading() as connection:
             paths = {json.loads(source).get("path") for source in connection.scalars(query)}
@@ -335,7 +356,7 @@ class PrivacyStore(Database):
         return total
 
     def erase_records(self, keys: Sequence[str], ids: Sequence[str]) -> int:
-        """Deletes the person's generations of these ids, and returns their number."""
+        """Deletes the records of these ids that went to the person, and returns their number."""
         total, theirs = 0, NOTIFICATIONS.c.recipient_key.in_(keys)
         for start in range(0, len(ids), _PAGE_SIZE):
             with self.writing() as connection:
@@ -343,12 +364,13 @@ class PrivacyStore(Database):
         return total
 
     def scrub(self, names: NameTest, redact: Callable[[str], str]) -> dict[str, int]:
-        """Removes the person's name from all other tables, except from primary keys.
+        """Redacts the person's name in the tables that have no erasure of their own.
 
-        Returns the number of changed rows by table.
+        Primary keys are not changed. Returns the number of changed rows by table.
         """
         changed: dict[str, int] = {}
-        # Records come first, while the rows that go with them still have their ids.
+        # Records come first: deleting one finds its receipts and callbacks by their ids, which must
+        # not be redacted yet.
         for table in sorted(METADATA.sorted_tables, key=lambda each: each is not NOTIFICATIONS):
             if table.name in _NOT_SCRUBBED:
                 continue
@@ -370,15 +392,17 @@ class PrivacyStore(Database):
         return changed
 
     def _kept_tables(self) -> list[Table]:
-        """Tables that 0.1 has left. Nothing needs their rows, so an erasure deletes them."""
+        """Returns the tables left by release 0.1, whose rows an erasure may simply delete."""
         with self.reading() as connection:
             return [*kept_tables(connection).values()]
 
     def _rows_naming(
         self, table: Table, names: NameTest, *conditions: ColumnElement[bool]
     ) -> Iterator[tuple[tuple[Any, ...], dict[str, str]]]:
-        """Yields the primary key of each row that names the person, and its other columns that
-        contain the name."""
+        """Yields each row that names the person, as its primary key and the texts with the name.
+
+        The texts are keyed by column, and leave out the columns of the primary key.
+        """
         keys = list(table.primary_key.columns)
         texts = [each for each in table.columns if isinstance(each.type, String)]
         with self.reading() as connection:
@@ -400,12 +424,13 @@ class PrivacyStore(Database):
             connection.execute(insert(ERASURES).values(row))
 
     def has_erasure(self, note: ErasureNote) -> bool:
+        """Whether the erasure that the note describes has been recorded."""
         same = ERASURES.c.proof == note.proofs[0], ERASURES.c.at == note.at
         with self.reading() as connection:
             return connection.execute(select(ERASURES.c.seq).where(*same)).first() is not None
 
     def add_erasure(self, note: ErasureNote) -> None:
-        """Like ``record_erasure``, with an entry for each of the note's proofs."""
+        """Records an erasure whose proofs are already computed, with one row for each proof."""
         # A restored archive may lack the salt, or have made another one since.
         for name in (_PROOF, _PROOF + note.salt[:8]):
             if note.salt not in self.salts():
@@ -441,6 +466,7 @@ class PrivacyStore(Database):
         return self.salts()[0]
 
     def salts(self) -> Sequence[str]:
+        """Returns all salts that proofs may have been made with, beginning with the current one."""
         columns = ERASURE_KEYS.c
         query = select(columns.value).where(columns.name.startswith(_PROOF)).order_by(columns.name)
         with self.reading() as connection:
@@ -454,6 +480,7 @@ class PrivacyStore(Database):
 
 
 def proof(person: str, salt: str) -> str:
+    """Returns the slow, salted hash that stands for a person in the list of erasures."""
     return hashlib.scrypt(
         person.encode(errors="replace"), salt=bytes.fromhex(salt), **_SCRYPT_COST
     ).hex()
@@ -475,8 +502,7 @@ def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequen
 
 
 def _as_hash(label: str | None) -> str | None:
-    """Returns the label's value if it is a hash. A foreign publisher may have put anything
-    there."""
+    """Returns the label's value if it is a hash. A publisher may have put anything there."""
     return _if_matching(_HASH, label)
 
 
@@ -518,7 +544,10 @@ def _unescape(text: str) -> str:
 
 
 def _erase(connection: Connection, seqs: Sequence[int]) -> int:
-    """Turns letters into stubs. Replays are locked first, as a replay does, to avoid a deadlock."""
+    """Turns letters into stubs, and returns their number.
+
+    The rows of replays are locked before the letters, as a replay does, to avoid a deadlock.
+    """
     lock_records(connection)
     of_letters = REPLAY_LETTERS.c.dead_seq.in_(seqs)
     replays = select(REPLAY_LETTERS.c.batch).where(of_letters)
@@ -543,9 +572,10 @@ def _erase(connection: Connection, seqs: Sequence[int]) -> int:
 def _unlist_record(
     connection: Connection, seq: int, texts: Mapping[str, str], names: NameTest
 ) -> None:
-    """Keeps another's record from being found by the person's name, which these texts of it have.
+    """Makes sure that a search for the person's name does not find somebody else's record.
 
-    An id cannot be changed, so a record whose id names them is deleted.
+    ``texts`` are the record's columns that contain the name. Labels with the name are removed from
+    the label index. An id cannot be changed, so a record whose id has the name is deleted.
     """
     if "id" in texts:
         delete_records(connection, [texts["id"]])

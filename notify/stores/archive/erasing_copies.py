@@ -1,7 +1,10 @@
-"""Finds and erases a person in other people's emails, of which the person got a copy.
+"""Erases a person from other people's emails, of which they got a copy (cc or bcc).
 
-The record or dead letter belongs to its recipient, and stays. A record keeps an anonymous entry, so
-that a later bounce of that copy is not taken for the recipient's.
+``erasing`` calls this. The archived record or dead letter of such an email belongs to its main
+recipient, so it stays, and only the person's address is removed. A record keeps an anonymous entry
+for the copy, so that a later bounce of that copy is not attributed to the main recipient.
+
+``keys`` are always the hashes that identify the person.
 """
 
 import json
@@ -23,7 +26,7 @@ from notify.stores.archive.records.writing import lock_records
 from notify.stores.archive.schema import DEAD_LETTERS, NOTIFICATIONS, RECEIPTS
 
 COPY_MARKS: Final = ('cc":', '"broadcast":', '"mime":')
-"""A stored notification without any of these texts has no copy."""
+"""Substrings for a quick check: a notification's JSON without any of them has no copy."""
 
 
 def records_with_copy(connection: Connection, keys: Sequence[str]) -> list[NotificationRecord]:
@@ -34,7 +37,7 @@ def records_with_copy(connection: Connection, keys: Sequence[str]) -> list[Notif
 
 
 def erase_in_records(connection: Connection, keys: Sequence[str], ids: Sequence[str]) -> None:
-    """Removes the person from the records of these ids, and deletes the receipts about them."""
+    """Anonymizes the person's copies in these ids' records, and deletes those copies' receipts."""
     lock_records(connection)
     columns, receipts = NOTIFICATIONS.c, RECEIPTS.c
     for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))).all():
@@ -51,10 +54,10 @@ def erase_in_records(connection: Connection, keys: Sequence[str], ids: Sequence[
 
 
 def letter_without_copy(notification: str | None, keys: Sequence[str]) -> str | None:
-    """Returns a letter's ``notification`` without the person's copy, or None if it has none.
+    """Returns a dead letter's notification JSON without the person's copy, or None if it has none.
 
-    Their id in the list of a broadcast counts as a copy, and so does their address in the To or Cc
-    of a finished email.
+    The person's id in the list of a broadcast counts as a copy. So does their address in the To or
+    Cc header of a finished email, which is a MIME message that another program has built.
     """
     if notification is None or not any(each in notification for each in COPY_MARKS):
         return None
@@ -74,7 +77,7 @@ def copy_keys(values: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def _finished(values: Mapping[str, Any]) -> str:
-    """Returns the letter's finished email, or "" if it has none whose headers can be read."""
+    """Returns the notification's MIME message, or "" if it has none with readable headers."""
     message = values.get("mime")
     if isinstance(message, str):
         with suppress(InvalidNotification, UnicodeError):

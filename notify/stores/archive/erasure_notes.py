@@ -1,8 +1,12 @@
-"""Rebuilds the notes of erasures that Redis has lost. Functions raise ``StoreUnavailable``.
+"""Rebuilds from the archive the notes about erasures that Redis has lost.
 
-The list of erasures has only proofs. The change log has the hashes of erased people and addresses,
-and the proof of a hash shows to which erasure it belongs. Dead letters that had no channel, or that
-only mentioned the person, cannot be found this way.
+When a person is erased, Redis keeps a note with the hashes of their id and addresses, so that the
+erasure can be applied again. ``notify recover`` rebuilds missing notes here.
+
+The archive's list of erasures has no such hashes, only *proofs*: slow, salted hashes of them. The
+change log in the archive does have the hashes of erased people and addresses, so computing the
+proof of each shows to which erasure it belongs. A rebuilt note cannot identify dead letters that
+had no channel, or that only mentioned the person. Functions raise ``StoreUnavailable``.
 """
 
 import json
@@ -18,7 +22,8 @@ from notify.core.time.times import micros
 from notify.stores.archive.erasing import PrivacyStore, proof
 from notify.stores.archive.schema import CHANGE_LOG, ERASURES
 
-# An erasure writes its marks first and its proofs last, within so many microseconds.
+# An erasure first marks each address as erased, and writes its proofs last. This is the longest
+# time between the two, in microseconds.
 _LONGEST_ERASURE: Final = 6 * 3600 * 1_000_000
 
 
@@ -28,7 +33,10 @@ def rebuild_notes(
     known: Collection[int],
     examined: Callable[[int], None],
 ) -> Iterator[ErasureNote]:
-    """Yields a note for each erasure of the period, unless its time is ``known``."""
+    """Yields a note for each erasure in the period, except those whose times are in ``known``.
+
+    ``examined`` is called for each hash that was tried, to report progress.
+    """
     query = select(ERASURES).where(ERASURES.c.at.between(micros(period[0]), micros(period[1])))
     with archive.reading() as connection:
         listed = connection.execute(query.order_by(ERASURES.c.at, ERASURES.c.seq)).all()
@@ -59,7 +67,10 @@ def rebuild_notes(
 
 
 def _erased_since(archive: PrivacyStore, since: int) -> dict[str, str]:
-    """Returns the subjects of marks and of erased people, with their fields as JSON."""
+    """Returns the change log's entries that mark an address or a person as erased since then.
+
+    The result maps each entry's subject (its key in Redis) to its fields as JSON.
+    """
     columns = CHANGE_LOG.c
     is_erasure = or_(
         columns.subject.startswith(ERASURE_MARKS),

@@ -1,4 +1,10 @@
-"""Finds the firings of a schedule in the archive. Functions raise ``StoreUnavailable``."""
+"""Finds out from the archive when a recurring schedule has last fired.
+
+After Redis was restored from a backup, a schedule may not know of its latest firings, and would
+repeat them. ``notify recover`` looks them up here. A firing leaves a notification's record, or a
+batch if it has many recipients, and the id or name of either ends with the planned time. Functions
+raise ``StoreUnavailable``.
+"""
 
 from datetime import datetime
 
@@ -10,8 +16,13 @@ from notify.stores.archive.schema import BATCHES, NOTIFICATIONS
 
 
 def last_occurrence(archive: Database, first: str, since: datetime) -> str | None:
-    """Returns the last id of the form of ``first``, from that one on, which has a record or whose
-    descendant has one. Only records that were created ``since`` then count."""
+    """Returns the id of a schedule's latest archived firing, or None.
+
+    ``first`` is the id of the earliest firing to consider. Later ids differ from it only in the
+    time after the last colon. A firing counts if it has a record, or if a notification that it
+    caused has one; such an id begins with the firing's. Records created before ``since`` are
+    ignored.
+    """
     id, end = NOTIFICATIONS.c.id, f"{first.rpartition(':')[0]};"
     query = select(func.substr(id, 1, len(first))).where(
         id >= first,
@@ -24,8 +35,11 @@ def last_occurrence(archive: Database, first: str, since: datetime) -> str | Non
 
 
 def batches_like(archive: Database, name: str, since: datetime) -> list[tuple[str, str]]:
-    """Returns the source and the state of the batches that were created ``since`` then, and whose
-    names differ from this one only in the time at their end."""
+    """Returns the source (as JSON) and the state of each batch of the same schedule as ``name``.
+
+    These are the batches created since ``since`` whose names differ from ``name`` only in the time
+    at their end.
+    """
     columns = BATCHES.c
     query = select(columns.source, columns.state).where(
         columns.created_at >= micros(since),

@@ -1,6 +1,10 @@
-"""Purges the history of what operators did: the audit log, and batches and replays that ended.
+"""Purges old history of what operators did: the audit log, and batches that have ended.
 
-Both purges work in short transactions, ask ``stop`` between them, and return how much they deleted.
+A batch is a bulk send, such as a file of recipients. A replay, which sends dead letters again, is
+stored as a batch too. The archiver process calls these functions to enforce the retention limits.
+
+Both work in short transactions, end early if ``stop`` returns true between two of them, and return
+how many entries or batches they have deleted.
 """
 
 from collections.abc import Callable
@@ -24,7 +28,10 @@ _PAGE: Final = 2000
 
 
 def purge_audit_log(archive: Database, before: datetime, stop: Callable[[], bool]) -> int:
-    """Deletes older actions and reveals. Erasures stay, because they are the proof."""
+    """Deletes the actions and the views of personal data that were logged before this time.
+
+    The entries of erasures stay, because they prove that a person was erased.
+    """
     total = 0
     for table in (ACTIONS, REVEALS):
         old = select(table.c.seq).where(table.c.at < micros(before)).limit(_PAGE)
@@ -42,10 +49,10 @@ def purge_audit_log(archive: Database, before: datetime, stop: Callable[[], bool
 
 
 def purge_batches(archive: Database, before: datetime, stop: Callable[[], bool]) -> int:
-    """Deletes the batches and replays that ended earlier, and have no dead letter left.
+    """Deletes the batches and replays that ended before this time and have no dead letter left.
 
-    A replay's rows keep other replays from sending the same id again, and a batch is needed to
-    retry or cancel its letters.
+    While a dead letter exists, its batch is needed to retry or cancel it, and a replay's rows keep
+    other replays from sending the same id again.
     """
     batches, letters, replayed = BATCHES.c, DEAD_LETTERS.c, REPLAY_LETTERS.c
     ended = and_(batches.changed_at < micros(before), batches.state.not_in(("running", "paused")))
@@ -72,7 +79,10 @@ def purge_batches(archive: Database, before: datetime, stop: Callable[[], bool])
 
 
 def _delete_page(connection: Connection, name: str) -> bool:
-    """Deletes some of a batch's rows, and with the last ones the batch. Returns if it is gone."""
+    """Deletes a page of a batch's rows, and the batch itself once no rows are left.
+
+    Returns whether the batch is gone.
+    """
     for table in (BATCH_ROWS, REPLAY_LETTERS):
         own, number = table.c.batch == name, table.c.number
         page = connection.scalars(select(number).where(own).order_by(number).limit(_PAGE)).all()

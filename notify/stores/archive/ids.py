@@ -1,4 +1,10 @@
-"""Queries by notification id that read no whole record."""
+"""Looks up a few values in the archive by notification id, without loading whole records.
+
+Replays, cancellations and similar operations use this to check the state or the labels of many ids
+at once. An id has one record for each *generation*, which is each time that it was sent anew, and
+only the latest counts here. ``prefixed_ids`` completes an id that a user has typed without the
+``APPLICATION:`` prefix under which it is stored.
+"""
 
 import json
 from collections.abc import Collection
@@ -13,7 +19,7 @@ from notify.stores.archive.columns import clean
 from notify.stores.archive.database import Database, among, chunks
 from notify.stores.archive.schema import BATCHES, DEAD_LETTERS, NOTIFICATIONS
 
-# Programs may put anything before a colon, such as a user's number.
+# The most prefixes to try. Programs may put anything before a colon, such as a user's number.
 _MAX_PREFIXES: Final = 2000
 
 
@@ -42,7 +48,7 @@ def latest_states(archive: Database, ids: Collection[str]) -> dict[str, RecordSt
 
 
 def latest_labels(archive: Database, ids: Collection[str]) -> dict[str, dict[str, str]]:
-    """Like ``latest_states``, for their labels."""
+    """Returns the labels of those ids that have a record. Raises ``StoreUnavailable``."""
     columns = NOTIFICATIONS.c
     query = select(columns.id, columns.labels).order_by(columns.generation)
     with archive.reading() as connection:
@@ -54,7 +60,8 @@ def prefixed_ids(archive: Database, id: str, applications: Collection[str]) -> s
     """Returns the archived ids of the form ``APPLICATION:id``. Raises ``StoreUnavailable``.
 
     It tries ``applications`` and the prefixes that occur in the archive, such as the name of a
-    revoked key. The rows of batches are left out, because every batch has a row 7.
+    revoked API key. The names of batches are not tried: their rows have ids like ``BATCH:7``, so a
+    small number would match in every batch.
     """
     found: set[str] = set()
     with archive.reading() as connection:

@@ -1,4 +1,7 @@
-"""The SQL of the in-app inbox.
+"""Stores the in-app inbox: the notifications that an application shows to each of its users.
+
+The archiver process adds the items, and the API lists, marks and deletes them. An item's ``run`` is
+the id of the workflow execution that sent it.
 
 Every query for a person reads one range of one index, so its cost does not depend on the size of
 the table. Unread items are counted by such a query too: there is no counter that could drift.
@@ -37,13 +40,13 @@ from notify.stores.archive.schema import INBOX_ITEMS
 View: TypeAlias = Literal["current", "unread", "archived"]
 
 _ITEMS: Final = INBOX_ITEMS.c
-# Each condition is that of a partial index, which is named after it.
+# The lists of an inbox. Each has a partial index with the same condition and the list's name.
 _VIEWS: Final[dict[View, ColumnElement[bool]]] = {
     "current": _ITEMS.archived_at.is_(None),
     "unread": _ITEMS.read_at.is_(None),
     "archived": _ITEMS.archived_at.is_not(None),
 }
-# The time and the id of the last item of a page.
+# A cursor is the time and the id of the last item of a page.
 _CURSOR: Final = re.compile(rf"([0-9]{{1,18}})\.({ID_PATTERN.pattern})")
 _PURGED_AT_ONCE: Final = 2000
 _KEYS: Final = select(_ITEMS.person_key, _ITEMS.id, _ITEMS.run)
@@ -58,8 +61,11 @@ class ItemKey(NamedTuple):
 
 
 class InboxStore(Database):
-    """Stores inbox items. ``key`` is always the hash of a person's id. With a ``part``, a method
-    sees only those items."""
+    """Adds, lists, marks and deletes inbox items.
+
+    ``key`` is always the hash of a person's id. ``part`` limits a method to one tenant's items,
+    optionally together with the items that have no tenant.
+    """
 
     def __init__(
         self,
@@ -67,17 +73,18 @@ class InboxStore(Database):
         *,
         retention: Callable[[str], float] = lambda _: DEFAULT_RETENTION,
     ) -> None:
-        """``retention`` returns for a channel after how many seconds an id counts as new."""
+        """``retention(channel)`` gives the seconds after which an id may be used again."""
         super().__init__(source)
         self._retention = retention
 
     def add(self, items: Sequence[NewItem]) -> int:
         """Stores the items that their inboxes do not have yet, and returns their number.
 
-        One that was accepted more than the retention after the stored item with its id was
-        sent is another notification, and replaces that.
+        An item with the id of a stored item is normally a duplicate. But if it was accepted more
+        than the retention after the stored item was sent, it is a new notification that reuses the
+        id, and replaces the stored item.
         """
-        # In one order, so that two archivers with copies of the same items cannot deadlock.
+        # Sorted, so that two archivers that insert the same items cannot deadlock.
         items = sorted(items, key=lambda each: (each.person_key, each.item.id))
         rows, retention = [*map(_to_row, items)], self._retention(INBOX_CHANNEL)
         with self.writing() as connection:
@@ -140,7 +147,7 @@ class InboxStore(Database):
     def runs_of(
         self, key: str, ids: Collection[str], part: InboxPart | None = None
     ) -> dict[str, str | None]:
-        """Returns those of the ids that the inbox has, each with its run if it is still unread."""
+        """Maps each of these ids that is in the inbox to its run, or to None if it was read."""
         with self.reading() as connection:
             query = select(_ITEMS.id, _ITEMS.run, _ITEMS.read_at).where(
                 _ITEMS.person_key == key, among(connection, _ITEMS.id, ids)
@@ -149,7 +156,7 @@ class InboxStore(Database):
             return {row.id: row.run if row.read_at is None else None for row in rows}
 
     def mark(self, key: str, ids: Collection[str], at: datetime, *, archive: bool = False) -> int:
-        """Marks items as read, and perhaps as archived. Returns how many have changed.
+        """Marks items as read, and with ``archive`` also as archived. Returns how many changed.
 
         An item keeps the time at which it was first marked.
         """
@@ -220,7 +227,7 @@ class InboxStore(Database):
     def purge(self, before: datetime, stop: Callable[[], bool] = lambda: False) -> int:
         """Deletes the items sent before that time, and returns their number.
 
-        It works in short transactions, and asks ``stop`` between them.
+        It works in short transactions, and ends early if ``stop`` returns true between them.
         """
         identity = (_ITEMS.person_key, _ITEMS.id)
         old = select(*identity).where(_ITEMS.at < micros(before)).order_by(_ITEMS.at)
@@ -235,6 +242,7 @@ class InboxStore(Database):
 
 
 def _replace_older(connection: Connection, items: Sequence[NewItem], retention: float) -> int:
+    """Overwrites the stored items whose ids these items reuse, and returns their number."""
     query = select(_ITEMS.person_key, _ITEMS.id, _ITEMS.at)
     query = query.where(among(connection, _ITEMS.id, {each.item.id for each in items}))
     stored, replaced = {(key, id): at for key, id, at in connection.execute(query)}, 0

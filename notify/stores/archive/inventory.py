@@ -1,4 +1,9 @@
-"""What the archive's database contains, as far as a backup must know."""
+"""Inspects the archive's database before a backup is made.
+
+A PostgreSQL backup must know which tables are Notify's, since the schema may have others, and
+whether an administrator has attached objects that a restore would depend on. A backup also checks
+whether the archive has any notifications, to notice one that was emptied or replaced.
+"""
 
 from collections.abc import Sequence
 from typing import Final
@@ -9,8 +14,11 @@ from notify.stores.archive import migrations
 from notify.stores.archive.old_tables import kept_tables
 from notify.stores.archive.schema import ACTIVITY, BATCHES, DEAD_LETTERS, METADATA, NOTIFICATIONS
 
-# Not the people and suppressions: the archiver copies those from Redis into an empty archive.
+# The tables that show that an archive has been used. Those of people and suppressions do not,
+# because the archiver copies them from Redis into an empty archive.
 _HISTORY: Final = (NOTIFICATIONS, DEAD_LETTERS, BATCHES, ACTIVITY)
+# Names the triggers and policies on the given tables, and their indexes that depend on an operator
+# class or a function that is not built in.
 _ATTACHED: Final = text("""
 WITH ours AS (SELECT CAST(unnest(CAST(:tables AS text[])) AS regclass) AS oid)
 SELECT 'trigger ' || tgname FROM pg_trigger JOIN ours ON tgrelid = ours.oid WHERE NOT tgisinternal
@@ -22,7 +30,7 @@ WHERE refclassid IN (CAST('pg_opclass' AS regclass), CAST('pg_proc' AS regclass)
 
 
 def table_names(connection: Connection) -> tuple[set[str], set[str]]:
-    """The names of Notify's tables in the current schema, and of its other tables and views."""
+    """Returns the names of Notify's tables, and those of the schema's other tables and views."""
     found = inspect(connection)
     schema = found.default_schema_name
     ours = tables = {*found.get_table_names(schema)}
@@ -33,8 +41,10 @@ def table_names(connection: Connection) -> tuple[set[str], set[str]]:
 
 
 def attached_objects(connection: Connection, tables: Sequence[str]) -> list[str]:
-    """Names what an administrator has added to these tables of PostgreSQL, and what may depend on
-    a role, a function or an extension."""
+    """Names the triggers, policies and special indexes on these tables in PostgreSQL.
+
+    Notify creates none of them. Restoring them may need a role, a function or an extension.
+    """
     return sorted(connection.scalars(_ATTACHED, {"tables": tables}))
 
 

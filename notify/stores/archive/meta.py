@@ -1,4 +1,9 @@
-"""Reads and writes the rows that ``core.storage.archive_meta`` names."""
+"""Reads and writes the archive's table ``meta``, which maps names to integers.
+
+The table holds counters, the positions of background jobs, leases, and the archive's *identity*: a
+random number by which Redis recognizes the archive that it belongs to.
+``core.storage.archive_meta`` names the rows that are compared with Redis.
+"""
 
 import secrets
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,12 +20,14 @@ from notify.stores.archive.database import Database
 from notify.stores.archive.schema import META
 
 _ROWS: Final = select(META)
-# SQLAlchemy would compile its own form of an upsert anew for each call.
+# Sets a row unless it has a higher value. It is plain text, because SQLAlchemy would compile its
+# own form of an upsert anew for each call.
 _RAISE: Final = text(
     "INSERT INTO meta (name, value) VALUES (:name, :value)"
     " ON CONFLICT (name) DO UPDATE SET value = excluded.value WHERE meta.value < excluded.value"
 )
-# A lease that ends too far ahead is from a wrong clock, and counts as expired.
+# Takes a lease unless it is held. The row's value is the time at which the lease ends. One that
+# ends too far ahead was written by a wrong clock, and counts as expired.
 _LEASE: Final = text(
     "INSERT INTO meta (name, value) VALUES (:name, :until) ON CONFLICT (name)"
     " DO UPDATE SET value = excluded.value WHERE meta.value NOT BETWEEN :now AND :latest"
@@ -36,7 +43,7 @@ def read_meta(archive: Database) -> dict[str, int]:
 
 
 def raise_meta(archive: Database, values: Mapping[str, int]) -> None:
-    """Stores these values in one transaction. A row that is higher stays as it is."""
+    """Raises rows to these values, in one transaction. A row with a higher value keeps it."""
     with archive.writing() as connection:
         for name, value in sorted(values.items()):
             connection.execute(_RAISE, {"name": name, "value": value})
@@ -51,8 +58,8 @@ def delete_meta(archive: Database, name: str) -> None:
 def leasing(archive: Database, names: Sequence[str], duration: timedelta) -> Iterator[str | None]:
     """Holds the first of these leases that is free, and yields its name, or None if none is.
 
-    A lease occupies no connection, and expires if its holder dies or is slow. It can therefore only
-    save work, and must protect nothing.
+    A lease occupies no connection, and expires if its holder dies or is slow. So use it only to
+    avoid duplicate work, and never as a lock that correctness depends on.
     """
     name = _take_lease(archive, names, duration)
     try:
@@ -63,7 +70,11 @@ def leasing(archive: Database, names: Sequence[str], duration: timedelta) -> Ite
 
 
 def _take_lease(archive: Database, names: Sequence[str], duration: timedelta) -> str | None:
-    """Tries one lease in each transaction: a refusal locks its row too, so two could deadlock."""
+    """Takes the first free lease and returns its name, or None if all are held.
+
+    Each transaction tries only one lease. A failed attempt locks the row too, so processes that
+    tried several could deadlock.
+    """
     while True:
         now, until, latest = (micros(datetime.now(UTC) + count * duration) for count in range(3))
         with archive.writing() as connection:
@@ -77,8 +88,8 @@ def _take_lease(archive: Database, names: Sequence[str], duration: timedelta) ->
 def ensure_identity(archive: Database) -> dict[str, int]:
     """Returns the rows of ``meta``, after committing an identity if there was none.
 
-    Redis must only learn a committed identity. One that is rolled back would make this archive
-    look like another.
+    Redis must only learn an identity that is committed. If it were rolled back, this archive would
+    afterwards look to Redis like a different one.
     """
     if IDENTITY in (rows := read_meta(archive)):
         return rows
@@ -90,11 +101,11 @@ def ensure_identity(archive: Database) -> dict[str, int]:
 def identify(connection: Connection) -> dict[str, int]:
     """Returns the rows of ``meta``, and adds an identity if there is none.
 
-    It needs the lock on the history of changes.
+    The caller must hold the change log's lock, from ``last_change(connection, lock=True)``.
     """
     rows = meta_rows(connection)
     if IDENTITY not in rows:
-        # Only 0.5 and earlier stored either of these without an identity.
+        # Only releases up to 0.5 stored either of these rows without an identity.
         is_earlier = rows[LAST_CHANGE] or rows.get(CHECKPOINT)
         rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
         connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))

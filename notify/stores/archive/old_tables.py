@@ -1,8 +1,8 @@
-"""The tables of release 0.1 that have no successor, and stay in an archive that it wrote.
+"""Finds the obsolete tables that remain in an archive which release 0.1 has written.
 
-``maintenance.upgrade.schedules`` reads the schedules and their history from them, once. After
-that they are only there to be looked at with SQL, and may be dropped. Until then they hold personal
-data, so an erasure must reach them, and a copy of the archive must include them.
+The upgrade (``maintenance.upgrade.schedules``) reads the schedules and their history from them,
+once. After that they serve only for manual queries, and may be dropped. As long as they exist they
+hold personal data, so an erasure must cover them, and a copy of the archive must include them.
 """
 
 from typing import Final
@@ -13,7 +13,7 @@ _NAMES: Final = ("care_cases", "care_digests", "care_state", "occurrences", "rep
 
 
 def kept_tables(connection: Connection) -> dict[str, Table]:
-    """Returns those that this archive has, by name, in types that both databases know."""
+    """Returns the obsolete tables that exist here, by name, with portable column types."""
     found, metadata = inspect(connection), MetaData()
     tables = {}
     for name in sorted({*_NAMES} & {*found.get_table_names()}):

@@ -1,4 +1,9 @@
-"""One statement that shows which of the archiver's jobs have work in the archive."""
+"""Finds out with one cheap query which of the archiver's background jobs have work to do.
+
+The archiver is the process that maintains the archive. Its jobs publish callbacks, apply the
+providers' delivery receipts, and so on. They poll often, so they share this one statement, which
+reads only the table ``meta`` and one entry of each relevant index.
+"""
 
 import math
 import time
@@ -19,10 +24,12 @@ from notify.stores.archive.schema import (
     UNLINKED,
 )
 
-# Just below a second, so that every fourth poll of the archiver reads the archive.
+# The seconds for which a result is cached. It is just below a second, so that every fourth poll of
+# the archiver reads the archive.
 _REREAD_AFTER: Final = 0.95
 _ONE: Final[Select[Any]] = select(literal_column("1")).limit(1)
-# Each order is that of an index, so no planner reads the table instead.
+# One subquery for each kind of work. Each is ordered like an index, so that the query planner uses
+# that index and not the table.
 _PROBES: Final[dict[str, Select[Any]]] = {
     "last letter": select(func.max(DEAD_LETTERS.c.seq)),
     "receipts": _ONE.select_from(RECEIPTS).order_by(RECEIPTS.c.id),
@@ -57,18 +64,23 @@ class Pending:
     """The archive's unfinished work, whichever process has written it."""
 
     meta: Mapping[str, int]
+    """The rows of the table ``meta``, which has the counters and the jobs' positions."""
     last_letter: int
+    """The number of the newest dead letter, or 0."""
     last_unmatched_receipt: int
-    """When the latest receipt came that still waits for its record, or 0."""
+    """The arrival time of the newest receipt that still waits for its message's record, or 0."""
     has_receipts: bool
     has_due_receipts: bool
+    """Whether any receipt has effects that have yet to be applied in Redis."""
     has_unlinked_items: bool
+    """Whether any digest item that release 0.4 or earlier stored lacks the link to its digest."""
     awaits_second_tries: bool
+    """Whether any undelivered message may still be sent through another provider."""
     has_callbacks: bool
 
 
 def read_pending(archive: Database) -> Pending:
-    """Reads only the ends of indexes, and the table ``meta``. Raises ``StoreUnavailable``."""
+    """Returns the archive's unfinished work. Raises ``StoreUnavailable``."""
     meta = {name: value or 0 for name, value in archive.query(_QUERY)}
     found = {name: meta.pop(name) for name in _PROBES}
     return Pending(
@@ -102,7 +114,7 @@ class RecentPending:
         Raises ``StoreUnavailable``; a failure is not cached.
         """
         if self._last is None or self._clock() >= self._valid_until:
-            # Before the query, so that a commit during the query expires its result.
+            # The expiry is set before the query, so that a commit during the query resets it.
             self._last, self._valid_until = None, self._clock() + _REREAD_AFTER
             self._last = read_pending(self._archive)
         return self._last

@@ -1,7 +1,12 @@
-"""The adapter for psycopg's internals: the one method in which a connection waits for its server.
+"""A PostgreSQL connection that gives up when its server stops responding.
 
-Neither psycopg nor libpq has a deadline for a reply. TCP's timeouts do not help behind a proxy that
-acknowledges packets and no longer forwards them.
+Neither psycopg nor libpq has a deadline for a reply, and TCP's timeouts do not help behind a proxy
+that acknowledges packets but no longer forwards them. A fixed timeout would also abort statements
+that are merely slow. So after a silence, the connection asks over a second connection whether the
+server is still working on its statement.
+
+This overrides psycopg's internal method ``wait``. ``database`` uses it for all its PostgreSQL
+connections.
 """
 
 import time
@@ -13,13 +18,14 @@ import psycopg
 from psycopg.errors import ConnectionTimeout
 
 PATIENCE = 10.0
-"""The seconds for which a server may be silent, unless it is working on the statement."""
+"""The seconds of silence after which the server is asked whether it is still working."""
 MAX_DOUBT = 120.0
-"""The seconds for which it may be silent while a second connection cannot find that out."""
-# For a reply that was sent just before the server was asked.
+"""The seconds of silence to tolerate while that question cannot be answered."""
+# Extra seconds before giving up, for a reply that was sent just before the server was asked.
 _GRACE: Final = 1.0
-# Behind PgBouncer, a process that has finished our transaction may be the one that answers. The
-# state of another role's process is hidden.
+# Whether the server process with this id is busy, and not waiting for its client. The result is
+# NULL for another role's process, whose state is hidden. The answering process is excluded: behind
+# PgBouncer it may be the very one that has finished our transaction.
 _IS_WORKING: Final = """
 SELECT CASE WHEN state IS NOT NULL THEN wait_event_type IS DISTINCT FROM 'Client' END
 FROM pg_stat_activity WHERE pid = %s AND pid <> pg_backend_pid()
@@ -27,18 +33,19 @@ FROM pg_stat_activity WHERE pid = %s AND pid <> pg_backend_pid()
 
 
 class _Silent(psycopg.OperationalError):
-    """The connection was given up."""
+    """The server has stopped responding, so the connection is given up."""
 
 
 class WatchedConnection(psycopg.Connection[Any]):
-    """Closes itself if the server stays silent, and does not limit how long a statement runs.
+    """A connection that closes itself if the server stops responding, but allows slow statements.
 
-    To tell the two apart, it asks over ``another`` connection what its ``backend`` is doing.
+    To tell the two cases apart, it opens a second connection by calling ``another``, and asks what
+    its server process ``backend`` is doing.
     """
 
     another: Callable[[], "WatchedConnection"]
     backend: int | None = None
-    """The server's process for the current transaction. PgBouncer may change it for the next."""
+    """The server's process id in the current transaction. PgBouncer may change it for the next."""
     is_patient = False
     """Whether the current transaction waits without a limit."""
 
@@ -74,8 +81,7 @@ class WatchedConnection(psycopg.Connection[Any]):
             return end.value
 
     def _is_working(self) -> bool | None:
-        """Asks on a second connection whether the server is working for this one; None if
-        unknown."""
+        """Asks on a second connection whether our statement is still running; None if unknown."""
         if self.backend is None:
             return False
         try:

@@ -1,8 +1,13 @@
-"""Receipts in SQL: every event is a row, which waits there until its notification has a record.
+"""Stores the providers' delivery receipts, and matches each with its notification's record.
 
-Receipts and records are written under one lock (``lock_records``), or under that of their
-partition. Whichever of the two comes second finds the other, however many archivers run. What a
-receipt changes in Redis is marked as due in the same transaction, and the archiver carries it out.
+A receipt reports an event such as a delivery, a bounce or a complaint. It can arrive before the
+archive has the record of its message, so every receipt is stored as a row, which stays *unmatched*
+until the record comes. An id has one record for each *generation*: each time that it was sent anew.
+
+Receipts and records are written under the same lock: ``lock_records``, or the lock of the id's
+partition if several writers divide the ids. So whichever of the two comes second finds the other,
+however many archiver processes run. If a receipt must also change something in Redis, such as
+suppressing an address, the same transaction marks it as *due*, and the archiver applies it later.
 """
 
 import hashlib
@@ -63,7 +68,10 @@ class DueReceipt:
 
 
 class Stray(NamedTuple):
-    """A receipt without a record. ``sent_by`` is set if it names another provider's message."""
+    """A receipt that has stayed without a matching record for too long.
+
+    If it names a message that a different provider has sent, ``sent_by`` is that provider.
+    """
 
     channel: str
     provider: str
@@ -82,7 +90,7 @@ class _Match(NamedTuple):
 def new_receipts(
     connection: Connection, receipts: Iterable[DeliveryReceipt]
 ) -> dict[str, DeliveryReceipt]:
-    """Returns the events that are not stored yet by their identity, as they will be stored."""
+    """Returns the receipts that are not stored yet, keyed by identity and cleaned for storing."""
     new: dict[str, DeliveryReceipt] = {}
     for receipt in map(_storable, sorted(receipts, key=lambda each: each.received_at)):
         new.setdefault(_identity(receipt), receipt)
@@ -102,9 +110,11 @@ def _storable(receipt: DeliveryReceipt) -> DeliveryReceipt:
 
 
 def _identity(receipt: DeliveryReceipt) -> str:
-    """The hash that the repeats of an event share. It is a stored format."""
+    """Returns the hash that all repeats of one event share. It is stored, so it must not change."""
     values = [str(each) if isinstance(each, str) else each for each in _get_identity(receipt)]
-    if receipt.refuses_marketing:  # 0.8 has not marked it, and its code tells it apart
+    # Release 0.8 did not set ``unsubscribe`` on such a receipt, so the hash ignores that flag. The
+    # receipt's code still distinguishes it from other events.
+    if receipt.refuses_marketing:
         receipt = replace(receipt, unsubscribe=False)
     optional = [(name, value) for name in OPTIONAL_FIELDS if (value := getattr(receipt, name))]
     return hashlib.sha256(ascii(values + optional).encode()).hexdigest()[:32]
@@ -145,7 +155,8 @@ def match_receipts(
     if connection.execute(_ANY_UNMATCHED).first() is None:
         return []
     provider_ids = [*{provider_id for _, _, provider_id, _ in _ids_by_provider(known)}]
-    # Records of two partitions may have the same provider's id, and only one gets its receipt.
+    # The rows are locked: records in two partitions may have got the same id from their provider,
+    # and only one of them may take the receipt.
     unmatched = _UNMATCHED.with_for_update()
     waiting = {
         row.identity: receipt_from_row(row)
@@ -169,7 +180,11 @@ def any_unmatched(connection: Connection, identities: Collection[str]) -> bool:
 
 
 def _ids_by_provider(known: _Known) -> dict[tuple[str, str | None, str, str], str]:
-    """The ids also go by their tenant, because two accounts may get the same id from a vendor."""
+    """Maps (channel, provider, the provider's message id, tenant) to the notification's id.
+
+    Each record is listed with the tenant "" and with its own tenant, because a vendor may give the
+    same message id to two tenants' accounts.
+    """
     return {
         (each.channel, each.provider, each.provider_id, tenant): id
         for id, generations in known.items()
@@ -188,8 +203,9 @@ def _settle_all(
 ) -> tuple[list[NotificationRecord], dict[str, _Match]]:
     """Returns the records that these receipts change, and the match of each receipt that has one.
 
-    A matched receipt gets the name of the provider that it concerns, whichever URL it came to. The
-    dead letter of a notification that has arrived after all is closed.
+    Providers that share a vendor account may get each other's receipts, so a matched receipt gets
+    the name of the provider that it really concerns. If a receipt shows that a notification has
+    arrived after all, its dead letter is closed.
     """
     ids = {} if all(each.id for each in unmatched.values()) else _ids_by_provider(known)
     found: dict[tuple[str, int], dict[str, DeliveryReceipt]] = defaultdict(dict)
@@ -227,7 +243,7 @@ def _settle_all(
 
 
 def close_letter(connection: Connection, delivered: NotificationRecord) -> None:
-    """Closes the dead letter of a generation that has arrived after all."""
+    """Marks a record's dead letter as delivered, because the message has arrived after all."""
     letters = DEAD_LETTERS.c
     own = letters.id == delivered.id, letters.generation == delivered.generation
     unsent = letters.state.in_((OPEN, DISMISSED)), letters.reason != Reason.CONFLICT.value
@@ -239,7 +255,10 @@ def _concerns_second_try(
     after: NotificationRecord,
     generations: Mapping[int, NotificationRecord],
 ) -> bool:
-    """Whether a record's new receipts may cause a second try, stop it, or report its delivery."""
+    """Whether a record's new receipts may cause a second try, stop it, or report its delivery.
+
+    A second try sends an undelivered message again through another provider.
+    """
     if after.second_try_until:
         return State.UNDELIVERED in (before.state, after.state)
     has_arrived = after.state is State.DELIVERED and before.state is not State.DELIVERED
@@ -253,14 +272,18 @@ def _matched_receipts(connection: Connection, record: NotificationRecord) -> lis
 
 
 def release_receipts(connection: Connection, record: NotificationRecord) -> None:
-    """Takes back the early receipts of a record that went to an earlier use of its id."""
+    """Makes the receipts that arrived since this record was created unmatched again.
+
+    This is for a reused id: receipts that came before the new record were attached to the record of
+    the id's earlier use.
+    """
     columns = RECEIPTS.c
     early = columns.id == record.id, columns.received_at >= micros(record.created_at)
     connection.execute(update(RECEIPTS).where(*early).values(unmatched=True, due=False))
 
 
 def other_senders(connection: Connection, strays: Collection[Row[Any]]) -> list[Stray]:
-    """Finds, for rows of unmatched receipts, the other provider that sent what each one names."""
+    """Returns a ``Stray`` for each unmatched receipt, and looks up who really sent its message."""
     records, senders = NOTIFICATIONS.c, {}
     query = select(records.id, records.provider_id, records.channel, records.provider).where(
         records.state != State.WAITING.value, records.provider.is_not(None)

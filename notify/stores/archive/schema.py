@@ -1,6 +1,14 @@
-"""The tables of the archive, in types that both SQLite and PostgreSQL have.
+"""Defines the tables and indexes of the archive, Notify's database in SQLite or PostgreSQL.
 
-Times are microseconds since 1970 in UTC; structured values are JSON in ASCII.
+Queries are built from these definitions, but the package ``migrations`` creates the tables. Times
+are microseconds since 1970 in UTC, and structured values are JSON in ASCII. Columns that end in
+``_key`` are hashes of an address or of a person's id.
+
+The main tables are ``notifications``, with a *record* of what became of each notification, and
+``dead_letters``, with the full content of those that Notify has given up on. A *generation* numbers
+the sends under one id. The next begins when a dead letter is sent again (a *replay*), or when an
+undelivered message goes to another provider (a *second try*). A *run* is one workflow sent to one
+person, and a *digest* combines several runs, its *items*, into one.
 """
 
 from collections.abc import Iterator
@@ -46,6 +54,7 @@ def _sparse_index(name: str) -> Index:
     )
 
 
+# Named integers: counters, the positions of background jobs, and the archive's identity.
 META: Final = Table(
     "meta",
     METADATA,
@@ -98,7 +107,8 @@ DEAD_LETTERS: Final = Table(
     sqlite_autoincrement=True,
 )
 
-# Has all that letters are counted by, so that a search for several common values reads no row.
+# A covering index with the columns by which letters are filtered and counted, so that a search for
+# several common values need not read the table.
 FACETS: Final = Index(
     "dead_letters_facets",
     *DEAD_LETTERS.c["dead_at", "seq", "state", "channel", "reason", "provider"],
@@ -133,17 +143,18 @@ UNLINKED: Final = text(
     "channel = 'person' AND latest AND digest IS NULL"
     """ AND replace(replace(attempts, '"digest"', ''), '"withdrawn"', '') != attempts"""
 )
-"""Holds for a digest's item that 0.4 or earlier has stored."""
+"""The condition for a digest's item that release 0.4 or earlier stored without the digest's id."""
 AWAITS_SECOND_TRY: Final = text("second_try_until IS NOT NULL AND state = 'undelivered' AND latest")
-"""Holds for an undelivered message whose second try may still follow."""
+"""The condition for an undelivered message whose second try may still follow."""
 
-# The record. It holds neither content nor a recipient in the clear.
+# The records: one row for each generation of a notification. They hold no content, and the
+# recipient only masked and hashed.
 _HAS_PROVIDER_ID: Final = column("provider_id").is_not(None)
 _HAS_APPLICATION: Final = column("application").is_not(None)
 NOTIFICATIONS: Final = Table(
     "notifications",
     METADATA,
-    # The numbers of its first and of its last change: see ``records``.
+    # The numbers of the row's first and last change, from a counter that all records share.
     Column("seq", SERIAL, primary_key=True, autoincrement=False),
     Column("change", BigInteger, nullable=False),
     Column("created_at", BigInteger, nullable=False),
@@ -153,7 +164,7 @@ NOTIFICATIONS: Final = Table(
     # Whether no replay or second try has followed this generation.
     Column("latest", Boolean, nullable=False),
     Column("id", _indexed_text(128), nullable=False),
-    # What the id has before its first colon.
+    # The part of the id before its first colon.
     Column("application", _indexed_text(128)),
     Column("state", _indexed_text(16), nullable=False),
     Column("channel", _indexed_text(), nullable=False),
@@ -175,16 +186,16 @@ NOTIFICATIONS: Final = Table(
     Column("trace", Text),
     # True if its callbacks use the bulk queue although its priority is normal.
     Column("moved", Boolean),
-    # Its sender and destination, if its provider sends receipts.
+    # The message's sender and destination, if its provider sends delivery receipts.
     Column("route", Text),
-    # For the usage: the segments of its text, and the destination of its number.
+    # For the usage report: the text's number of SMS segments, and the number's calling code.
     Column("segments", Integer),
     Column("country", Text),
     # Until when a failed receipt causes a second try.
     Column("second_try_until", BigInteger),
     # True if a second try has opened this generation.
     Column("is_second_try", Boolean),
-    # The first click on a link in it.
+    # The time of the first click on a link in the message.
     Column("clicked_at", BigInteger),
     # Only a digest's item has these; see ``records.digest_items``. They are the digest's id, the
     # hashes of the labels of the digest's messages and of the item's broadcast, and the channels of
@@ -193,8 +204,9 @@ NOTIFICATIONS: Final = Table(
     Column("digest_label", BigInteger),
     Column("digest_broadcast", BigInteger),
     Column("digest_missed", Text),
-    # Only a run has these; see ``records.results``. They are its ``Judgment``, the hash of its
-    # broadcast's label, and the number of the change that announced the result.
+    # Only a run has these; see ``records.results``. They are whether it reached its person, the
+    # cause if not, the ids of the failures that need attention, the hash of its broadcast's label,
+    # and the number of the change that announced the result.
     Column("result", Text),
     Column("result_cause", Text),
     Column("result_concerns", Text),
@@ -236,7 +248,7 @@ NOTIFICATIONS: Final = Table(
         sqlite_where=_HAS_PROVIDER_ID,
         postgresql_where=_HAS_PROVIDER_ID,
     ),
-    # The remaining indexes grow at their ends, which costs little.
+    # The remaining indexes get new entries only at the ends of their ranges, which is cheap.
     Index("notifications_change", "change"),
     Index(
         "notifications_application_change",
@@ -249,7 +261,8 @@ NOTIFICATIONS: Final = Table(
     *(_list_index(name) for name in ("provider", "application", "template")),
 )
 
-# The same kind of index for the labels of the latest generations. ``label`` is a hash.
+# Lists the latest generations by label, in the same order as ``_list_index``. ``label`` is a hash
+# of the label's name and value.
 NOTIFICATION_LABELS: Final = Table(
     "notification_labels",
     METADATA,
@@ -291,7 +304,8 @@ PROVIDER_ERRORS: Final = Table(
     Column("count", BigInteger, nullable=False),
     sqlite_with_rowid=False,
 )
-# ``at`` is when the messages were sent, also for a receipt that came later.
+# Sent messages and what their receipts say. ``at`` is the quarter hour in which the messages were
+# sent, even if a receipt came later.
 DELIVERY_SUMS: Final = Table(
     "delivery_sums",
     METADATA,
@@ -306,7 +320,7 @@ DELIVERY_SUMS: Final = Table(
     Column("rejected", BigInteger, nullable=False, server_default="0"),
 )
 
-# The usage; see ``records.usage``. ``at`` is the start of a day in UTC.
+# The sums for the usage report; see ``records.usage``. ``at`` is the start of a day in UTC.
 USAGE_SUMS: Final = Table(
     "usage_sums",
     METADATA,
@@ -342,7 +356,8 @@ RECEIPTS: Final = Table(
     "receipts",
     METADATA,
     Column("identity", _indexed_text(32), primary_key=True),
-    # What the provider has named while it is unmatched, and then those of its record.
+    # While the receipt is unmatched, these two are what the provider has reported. Afterwards they
+    # identify its record.
     Column("id", _indexed_text()),
     Column("generation", Integer),
     Column("channel", Text, nullable=False),
@@ -356,9 +371,9 @@ RECEIPTS: Final = Table(
     Column("at", BigInteger, nullable=False),
     Column("received_at", BigInteger, nullable=False),
     Column("unmatched", Boolean, nullable=False),
-    # Whether it was counted for staying unmatched.
+    # Whether it has stayed unmatched for so long that it was counted as a stray.
     Column("stray", Boolean, nullable=False),
-    # Whether the ledger or the suppression list has yet to learn of it.
+    # Whether its effects in Redis, on the send's state or the suppression list, are still pending.
     Column("due", Boolean, nullable=False),
     Column("recipient_key", Text, nullable=False, server_default=""),
     Column("part", Text, nullable=False, server_default=""),
@@ -418,8 +433,10 @@ RESULT_CALLBACKS: Final = Table(
 
 
 def _inbox_indexes(name: str, where: ColumnElement[bool]) -> Iterator[Index]:
-    """Yields the indexes that hold one list of each person's items, in the order of the list: one
-    with all items, and one by tenant."""
+    """Yields the two indexes for one list of an inbox: one with all items, and one by tenant.
+
+    Both hold each person's items in the order in which they are listed.
+    """
     for suffix, columns, condition in (
         ("", ("person_key", "at", "id"), where),
         ("_tenant", ("person_key", "tenant", "at", "id"), where & column("tenant").is_not(None)),
@@ -481,9 +498,9 @@ KEPT_CONTENT: Final = Table(
     _partial_index("kept_content_others", column("others").is_not(None), "seq"),
 )
 
-# Every change to a person, a preference or a suppression.
-# ``core.directory.changes`` explains the columns.
-# ``seq`` comes from the row "consent" of ``meta``, so it follows the order of the commits.
+# The change log: every change to a person, a preference or a suppression.
+# ``core.directory.changes`` explains the columns. ``seq`` comes from the row "consent" of ``meta``,
+# so it follows the order of the commits.
 CHANGE_LOG: Final = Table(
     "consent_changes",
     METADATA,
@@ -562,8 +579,8 @@ BATCH_ROWS: Final = Table(
     Column("error", Text),
 )
 
-# The letters of a replay, fixed when it begins. The unique index lets only one replay take each
-# generation of an id.
+# The dead letters that a replay sends, as chosen when it began. The unique index lets only one
+# replay take each generation of an id.
 _TAKEN: Final = column("generation").is_not(None)
 REPLAY_LETTERS: Final = Table(
     "replay_letters",

@@ -1,6 +1,9 @@
-"""Reads and purges the waiting ``send_at``s in the change log.
+"""Reads and purges the archive's entries about notifications that are scheduled with ``send_at``.
 
-``core.lifecycle.logged_send_at`` describes them.
+Such a notification waits in Redis until its time comes. So that a loss of Redis can be reported, a
+summary of it is also written to the change log, which the archive keeps. The summary's key there is
+called its *subject*; ``core.lifecycle.logged_send_at`` describes its fields. ``notify recover``
+reads the summaries, and the archiver process purges those that are obsolete.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -17,7 +20,7 @@ _PAGE: Final = 500
 
 
 def logged_send_ats(archive: Database) -> Iterator[dict[str, LoggedSendAt]]:
-    """Yields pages of them by their subjects."""
+    """Yields pages of the summaries of scheduled notifications, each keyed by subject."""
     after = ""
     while True:
         with archive.reading() as connection:
@@ -30,16 +33,17 @@ def logged_send_ats(archive: Database) -> Iterator[dict[str, LoggedSendAt]]:
 
 
 def stopped_among(connection: Connection, page: Mapping[str, LoggedSendAt]) -> list[str]:
-    """Returns the subjects of those that the archive shows as removed or erased."""
+    """Returns the page's subjects whose notification was removed or whose person was erased."""
     stops = {name for subject, each in page.items() for name in each.stops(subject)}
     known = {each.subject: each.fields for each in current_states(connection, stops)}
     return [subject for subject, each in page.items() if each.is_stopped(subject, known)]
 
 
 def purge_stopped_send_ats(archive: Database, stop: Callable[[], bool]) -> int:
-    """Deletes those that were removed or erased without a logged end, and returns their number.
+    """Deletes the leftover summaries of removed or erased notifications, and returns their number.
 
-    That happens under release 0.8, after a loss of Redis, and in a restored archive.
+    Normally, removing a scheduled notification also logs the end of its summary. That end can be
+    missing under release 0.8, after a loss of Redis, and in a restored archive.
     """
     total = 0
     for page in logged_send_ats(archive):
@@ -48,7 +52,7 @@ def purge_stopped_send_ats(archive: Database, stop: Callable[[], bool]) -> int:
         if stopped:
             with archive.writing() as connection:
                 last_change(connection, lock=True)
-                # An id may have been used again meanwhile.
+                # Check again under the lock, because an id may have been scheduled anew meanwhile.
                 stopped = stopped_among(connection, _read(connection, stopped))
                 chosen = among(connection, CHANGE_LOG.c.subject, stopped)
                 connection.execute(delete(CHANGE_LOG).where(chosen))

@@ -1,4 +1,4 @@
-"""The adapter for SQLAlchemy's internals: its compiler for SQLite.
+"""Lets a query tell SQLite which index to use, by overriding a part of SQLAlchemy's compiler.
 
 SQLAlchemy drops a query's ``with_hint`` for SQLite, and has no other way to write INDEXED BY.
 """

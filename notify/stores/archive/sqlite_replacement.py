@@ -1,7 +1,9 @@
 """Keeps a running process from using an SQLite file that was deleted, moved away or replaced.
 
-SQLite would go on writing to it without an error, and nobody else would see those rows. Closing
-such a connection is safe: SQLite then leaves the write-ahead log at that path alone.
+That happens when an operator restores the archive from a backup. SQLite would go on writing to the
+old file without an error, and no other process would see those rows. So each connection is replaced
+when the file's inode has changed. Closing the old connection is safe: SQLite then leaves the
+write-ahead log at that path alone.
 """
 
 import errno
@@ -13,7 +15,7 @@ from sqlalchemy.pool import ConnectionPoolEntry
 
 
 def follow_replacement(engine: Engine, path: Path) -> None:
-    """Makes each transaction use the file that is at ``path``, and fail while that is gone."""
+    """Makes each transaction use the file that is now at ``path``, and fail while there is none."""
     path, was_opened = path.absolute(), False
 
     def inode() -> int | None:

@@ -1,6 +1,11 @@
-"""Purges the expired subjects of the change log; see ``stores.directory.expiring_subjects``.
+"""Deletes expired entries, such as old cancellations, from the archive's change log.
 
-A cancellation outlives its expiry while an older dead letter exists, which could be replayed.
+The change log keeps the history of *subjects*, which are hashes in Redis, so that Redis can be
+restored. Most subjects are permanent, but those that stop a send expire at the time in their field
+``kept_until``; see ``stores.directory.expiring_subjects``. The archiver process purges them here.
+
+A cancellation is kept past its expiry while any dead letter from before that expiry exists, because
+such a letter could still be sent again.
 """
 
 from collections.abc import Callable, Sequence
@@ -22,7 +27,7 @@ _PAGE: Final = 500
 def purge_expired_subjects(archive: Database, now: datetime, stop: Callable[[], bool]) -> int:
     """Deletes the expired subjects, and returns their number.
 
-    It works in short transactions, and asks ``stop`` between them.
+    It works in short transactions, and calls ``stop`` between them to see whether to end early.
     """
     letters = DEAD_LETTERS.c
     first = select(letters.dead_at).where(letters.state != ERASED).order_by(letters.dead_at)
@@ -35,6 +40,7 @@ def purge_expired_subjects(archive: Database, now: datetime, stop: Callable[[], 
 
 
 def _purge(archive: Database, family: str, before: datetime, stop: Callable[[], bool]) -> int:
+    """Deletes the subjects with the prefix ``family`` that expired before this time."""
     total, after = 0, ""
     while True:
         with archive.reading() as connection:
@@ -43,7 +49,7 @@ def _purge(archive: Database, family: str, before: datetime, stop: Callable[[], 
         if expired:
             with archive.writing() as connection:
                 last_change(connection, lock=True)
-                expired = _expired(connection, expired, before)  # one may have been repeated
+                expired = _expired(connection, expired, before)  # one may have been renewed
                 chosen = among(connection, CHANGE_LOG.c.subject, expired)
                 connection.execute(delete(CHANGE_LOG).where(chosen))
             total += len(expired)

@@ -1,4 +1,8 @@
-"""Which changes of records need a status callback."""
+"""Decides which events need a status callback, which is a webhook to the sending application.
+
+A notification names a callback, and that callback's configuration lists the events that it wants.
+The archive asks here before it stores a webhook in its outbox, so that unwanted ones cost no row.
+"""
 
 from collections.abc import Callable, Mapping
 
@@ -9,16 +13,16 @@ from notify.core.lifecycle.record import NotificationRecord
 class Subscriptions:
     """The events that applications have asked for, as far as this process knows them.
 
-    The archiver sets ``configured``. A callback for a name that is not configured is always stored,
-    and the relay decides about it later.
+    The archiver sets ``configured`` to a function that returns the callbacks' settings by name. For
+    a name that is not configured, every event is stored, and the job that publishes the outbox
+    decides later what to do with it.
     """
 
     def __init__(self) -> None:
         self.configured: Callable[[], Mapping[str, CallbackSettings]] = dict
 
     def include(self, record: NotificationRecord, event: str | None = None) -> bool:
-        """Whether an event of this record needs a callback. The default event is the record's
-        state."""
+        """Whether an event of this record needs a callback. The default is the record's state."""
         return self.wants(record.callback, event or record.state, record.channel)
 
     def wants(self, callback: str | None, event: str, channel: str) -> bool:

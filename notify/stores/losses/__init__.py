@@ -1,11 +1,12 @@
-"""Notices that a store has lost data, and restores the directory in Redis.
+"""Notices that Redis, RabbitMQ or the SQL archive has lost data, and restores Redis's directory.
 
-Any loss in Redis is a *restore*, whether Redis was started from a backup, was emptied, or has lost
-its last writes. The wait until it has its data again is a *hold*.
+The *directory* is the people, preferences and suppressions, whose history the archive also keeps.
+Any loss in Redis is called a *restore*, whether Redis was started from a backup, was emptied, or
+has lost its last writes. Sending then pauses until Redis has its data again, which is a *hold*.
 
-Ten signs show a loss, and each finds a failure that no other finds. The first five are fields of
-the hash that ``directory.loss_watch`` describes. The others are kept with the store that they
-describe.
+The table lists the signs that show a loss. Each finds a failure that no other finds. The first five
+are fields of the Redis hash that ``directory.loss_watch`` describes. The others are kept with the
+store that they describe.
 
 | Sign, and its module         | Written by   | Read by            | Only it finds                 |
 |------------------------------|--------------|--------------------|-------------------------------|
@@ -32,6 +33,8 @@ describe.
 | Records older than any queue | the archiver | recover            | a replaced RabbitMQ beside an |
 | ``recovery.evidence``        |              |                    | empty Redis                   |
 
-"A start" is ``loss_check``, which a worker or the beat calls before it has seen Redis. "Recover" is
-``notify recover``, in ``maintenance.recovery``, which repairs what the signs have found.
+A "claim" is the Redis script by which a worker takes a notification before sending it. The archiver
+is the process that writes the archive. "A start" is ``loss_check``, which a worker or the scheduler
+calls when it starts. "Recover" is ``notify recover``, in ``maintenance.recovery``, which repairs
+what the signs have found.
 """

@@ -1,11 +1,18 @@
-"""What Redis does when it meets another archive, in which its position means nothing.
+"""Handles a Redis that finds itself paired with a different archive than before.
 
-The restore then begins at that archive's first change, or where Redis had left it. Neither store
-has the whole history, so the subjects that both have are merged. The hash of ``watch`` has:
+The archive (the SQL database) numbers the changes to people, preferences and suppressions, and
+Redis stores its *position*: the number up to which it has them. Each archive also has a random
+*identity*, which Redis keeps. In an archive with another identity the position means nothing, so
+Redis is restored from that archive's first change, or from the position that it had when it last
+used that archive. Sending is on *hold* meanwhile.
 
-    position:IDENTITY   the position in an archive that Redis has left
-    changed             when the newest archived change that Redis has was made, in microseconds
-    merging             that time when the archive was met, until the restore is complete
+Neither store then has the whole history, so a *subject* (one hash in Redis, such as a person) that
+both have is merged. ``sync`` runs the Lua code for that. The state is in these fields of the hash
+that ``directory.loss_watch`` describes:
+
+    position:IDENTITY   Redis's position in an archive that it used before
+    changed             the time of the newest archived change that Redis has, in microseconds
+    merging             the value of ``changed`` at the switch, until the restore is complete
 """
 
 from collections.abc import Mapping
@@ -19,7 +26,10 @@ from notify.stores.redis.connection import Script
 
 
 def has_history(archived: Mapping[str, int]) -> bool:
-    """Whether the archive with these rows of ``meta`` may have something that Redis lacks."""
+    """Whether an archive has been used, so that it may have something that Redis lacks.
+
+    ``archived`` are the rows of the archive's table ``meta``.
+    """
     return bool(archived.get(LAST_CHANGE) or archived.get(COUNTER))
 
 
@@ -31,7 +41,11 @@ def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:
     return has_history(archived) and noted not in (None, archived.get(IDENTITY, EARLIER_ARCHIVE))
 
 
-# ARGV: the identity, a new version, 1 if the archive has a history, and its last record's number
+# Saves an archive's identity in the state hash, KEYS[1]. If Redis had saved a different one, it
+# saves the old position, and requests that Redis's data be copied to the new archive. If the new
+# archive has a history, it also begins a hold and the restore from that archive. ARGV: the
+# identity, a new random version of the hash, 1 if the archive has a history, and the last change
+# number of the archive's notification records.
 ADOPT_ARCHIVE: Final = Script(
     WATCH_FUNCTIONS
     + """
@@ -50,6 +64,10 @@ redis.call('HSET', state, 'position', former or 0, 'seen', position or 0,
 """
 )
 
+# Defines the Lua function merge(family, newer, older), which returns one subject's merged fields.
+# ``family`` is the subject's key prefix. The newer side wins, but a person's choices and a
+# suppression's causes that only the older side has are kept, unless the subject was removed or
+# erased since.
 MERGE_FUNCTIONS: Final = f"""
 -- Returns a subject's fields, from those of the two stores. The newer store decides, but a choice
 -- that only the older has stays, and so do the causes of a suppression.

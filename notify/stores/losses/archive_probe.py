@@ -1,4 +1,10 @@
-"""Reads how far the archive has come, for a process that must also work without it."""
+"""Reads the archive's counters and newest changes once, without ever blocking for long.
+
+When a worker or the scheduler starts, it compares Redis with the archive (the SQL database) to
+notice whether Redis has lost data; see ``loss_check``. These processes must also work while the
+archive is down, and should not have to load SQLAlchemy. So the probe reads in a background thread
+with a timeout, uses ``sqlite3`` directly for SQLite, and can query PostgreSQL from a child process.
+"""
 
 import json
 import subprocess
@@ -19,12 +25,14 @@ from notify.stores.losses.sync import PAGE
 if TYPE_CHECKING:
     import sqlite3
 
-# Sending does not depend on the archive, so that delays a start by no more than this.
+# The seconds to wait for the archive's answer. Sending does not depend on the archive, so an
+# unresponsive one must not delay a process's start for longer.
 _TIMEOUT: Final = 5.0
 _CHILD_TIMEOUT: Final = 30.0
 _CHILD: Final = f"from {__name__} import print_progress; print_progress()"
 _META: Final = "SELECT name, value FROM meta"
-# At most one page can be both in the archive and in Redis's log.
+# The newest changes to people, preferences and so on. At most one page of them can be archived and
+# still be in Redis's log, so reading one more finds a change that Redis must have counted.
 _NEWEST: Final = (
     f"SELECT seq, subject, entry FROM consent_changes ORDER BY seq DESC LIMIT {PAGE + 1}"
 )
@@ -32,7 +40,11 @@ _NEWEST: Final = (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchiveProgress:
-    """The rows of the archive's ``meta`` and its newest changes, or why they cannot be read."""
+    """What the probe has read, or the ``problem`` that kept it from reading.
+
+    ``meta`` has the rows of the archive's table of counters. ``changes`` are the newest rows of its
+    change log, each as its number, its key in Redis and its id in Redis's stream.
+    """
 
     meta: Mapping[str, int] = field(default_factory=dict)
     changes: Sequence[tuple[int, str, str]] = ()
@@ -40,7 +52,7 @@ class ArchiveProgress:
     is_missing: bool = False
     """Whether the problem is that no archive has been created there."""
     identity: str = ""
-    """What tells a PostgreSQL database from all others."""
+    """A text that identifies the PostgreSQL database. It is empty for SQLite."""
 
 
 _SILENT: Final = ArchiveProgress(problem=f"the archive did not answer within {_TIMEOUT:g} s")
@@ -50,10 +62,12 @@ _MISSING: Final = ArchiveProgress(problem="there is no archive at archive.url", 
 class ArchiveProbe:
     """Reads the archive once, in a thread, because a dead disk or server could hang the caller.
 
-    The constructor waits for a few seconds. A later answer still replaces ``result``.
+    The constructor waits a few seconds for ``result``. An answer that comes later still replaces
+    it.
 
-    ``in_child`` keeps PostgreSQL's libraries out of this process's memory. On a busy host the
-    child's start takes long, so ``meanwhile`` is called every second of the wait, to renew a lock.
+    With ``in_child``, PostgreSQL is queried by a child process, which keeps its libraries out of
+    this process's memory. On a busy host the child is slow to start, so ``meanwhile`` is called
+    every second of the wait. The caller can use that to renew a lock.
     """
 
     def __init__(
@@ -64,7 +78,7 @@ class ArchiveProbe:
         self.result = _SILENT
         self._connecting, self._done = threading.Event(), threading.Event()
         threading.Thread(target=self._read, name="archive probe", daemon=True).start()
-        # On a busy host, the imports alone take longer than the timeout.
+        # The timeout begins only once the libraries are loaded, which takes longer on a busy host.
         _wait(self._connecting, _CHILD_TIMEOUT, meanwhile)
         _wait(self._done, _TIMEOUT, meanwhile)
 
@@ -127,7 +141,10 @@ def _open_read_only(file: Path) -> "sqlite3.Connection":
 
 
 def print_progress() -> None:
-    """The child's program. It reads the URL from standard input, because of the password."""
+    """The child process's program: reads the archive, and prints the result as JSON.
+
+    It gets the URL on standard input, because a command line would expose the password.
+    """
     _load_libraries()
     sys.stdout.write("loaded\n")
     sys.stdout.flush()
@@ -154,6 +171,7 @@ def _read_postgresql(url: str) -> ArchiveProgress:
 
 
 def _query(execute: Callable[[str], Any], exists: str) -> ArchiveProgress:
+    """Reads the progress. ``exists`` is SQL that counts the tables with the name in its ``{}``."""
     if not execute(exists.format("meta")).fetchall()[0][0]:
         return _MISSING
     meta = dict(execute(_META).fetchall())

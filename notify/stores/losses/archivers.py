@@ -1,8 +1,15 @@
-"""Which archivers are running, and with which archive: the hash ``PREFIX:archivers``.
+"""Tracks in Redis which archiver processes are running, and which archive each one uses.
 
-An archive has an *identity*, which its copies share, and a *location*: a hash that stands for its
-file or database. An archiver at the same location is never a rival, whatever identity it noted,
-so nothing waits for one that was killed before its archive was replaced.
+An archiver moves data from Redis to the archive, which is an SQL database. One Redis must belong to
+one archive: if hosts were configured with different databases, each would get only a part of the
+records. So every archiver keeps renewing a *note* in the hash ``PREFIX:archivers``, and waits on
+standby if it finds a *rival*, a working archiver with another database. Redis also stores which
+archive is the active one.
+
+An archive has an *identity*, a random number that its backups and copies share, and a *location*, a
+hash that stands for its file or database. An archiver at the same location is never a rival,
+whatever identity its note has. So after an archive was replaced, nobody waits for the stale note of
+an archiver that was killed before.
 """
 
 import json
@@ -15,15 +22,20 @@ from notify.stores.directory.changes import state_key
 from notify.stores.losses.archive_identity import has_history
 from notify.stores.redis.connection import Command, Script, SharedRedis
 
+# The seconds between two renewals of a note, and the seconds for which a note is valid.
 RENEW_EVERY: Final = 2.0
 LIVE_FOR: Final = 10.0
 
+# Returns Redis's time, all notes, and the identity and location of the active archive.
 _READ: Final = Script("""
 return {redis.call('TIME')[1], redis.call('HGETALL', KEYS[1]),
   redis.call('HMGET', KEYS[2], 'archive', 'location')}
 """)
-# An expired note is kept, for ``has_silent``.
-# ARGV: the process, its note, and for a claim the processes that the caller has seen working
+# Writes an archiver's note and returns 1. With ARGV[3] it is a claim to begin working, and returns
+# 0 instead if a working archiver at another location has appeared that the caller has not seen. A
+# claim, or a working archiver of the active archive, also stores that archive's location. An
+# expired note is kept for five minutes, for ``has_silent``. ARGV: the process and its note; for a
+# claim also the processes seen working, and ``LIVE_FOR``.
 _WRITE: Final = Script("""
 local time, own, KEPT = redis.call('TIME'), cjson.decode(ARGV[2]), 300
 local seen, live_for = ARGV[3] and cjson.decode(ARGV[3]), tonumber(ARGV[4])
@@ -48,7 +60,7 @@ return 1
 
 
 def identity_of(meta: Mapping[str, int]) -> int:
-    """The identity of the archive with these rows, or 0 for a new one that has none yet."""
+    """Returns an archive's identity from the rows of its table ``meta``, or 0 if it is new."""
     return meta.get(IDENTITY, EARLIER_ARCHIVE if has_history(meta) else 0)
 
 
@@ -60,24 +72,25 @@ class ArchiverNote:
     identity: int
     location: str
     address: str = ""
-    """Stands for the location in processes that do not connect; see ``sharing.archive_address``."""
+    """A substitute for the location that needs no connection; see ``sharing.archive_address``."""
     waits: bool = False
+    """Whether the archiver is on standby, and not working."""
     renewal: str = ""
     problem: str = ""
     """Why the archiver cannot use its archive, if it cannot."""
     is_restored: bool = False
-    """Whether its archive is behind Redis, and waits for ``notify recover``."""
+    """Whether its archive was restored from a backup, and waits for ``notify recover``."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchiverRoll:
-    """The archive that Redis names, its last known location, and the notes that are valid."""
+    """The active archive's identity and last known location, and the unexpired notes."""
 
     identity: int | None
     location: str | None
     notes: Sequence[ArchiverNote]
     has_silent: bool = False
-    """Whether an archiver at that location has neither renewed its note nor stopped cleanly."""
+    """Whether an archiver at that location has let its note expire without stopping cleanly."""
     silent: Collection[str] = ()
     """The names of such archivers, at any location."""
 
@@ -86,7 +99,10 @@ class ArchiverRoll:
         return any(each.is_restored for each in self.notes)
 
     def rivals(self, identity: int, location: str) -> list[ArchiverNote]:
-        """The working archivers that take precedence over this archive, or use a copy of it."""
+        """Returns the working archivers at other locations that the given archive must yield to.
+
+        If the given archive is the active one, those are only the archivers that use a copy of it.
+        """
         is_named = identity == self.identity
         return [
             each
@@ -97,12 +113,15 @@ class ArchiverRoll:
         ]
 
     def owners(self, identity: int, location: str) -> list[ArchiverNote]:
-        """The rivals whose archive Redis names, if that has another identity than this one."""
+        """Returns the active archive's working archivers, if the given archive is another one."""
         rivals = self.rivals(identity, location)
         return [each for each in rivals if each.identity == self.identity != identity]
 
     def needs_recover(self, meta: Mapping[str, int], location: str) -> bool:
-        """Whether this archive's archiver has waited, and Redis has not been given to it since."""
+        """Whether this archive was on standby, and needs ``notify recover`` to become active.
+
+        ``meta`` are the rows of the archive's table of that name.
+        """
         if not (other := meta.get(WAITED_FOR)):
             return False
         is_named = identity_of(meta) == self.identity
@@ -110,7 +129,7 @@ class ArchiverRoll:
 
 
 class ArchiverNotes:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Reads and writes the archivers' notes. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
@@ -143,7 +162,10 @@ class ArchiverNotes:
         self._write(note)
 
     def claim(self, note: ArchiverNote, seen: ArchiverRoll) -> bool:
-        """Writes the note, unless an archiver at another location has begun since ``seen``."""
+        """Writes the note of an archiver that wants to begin working, and returns whether it may.
+
+        It may not if an archiver at another location has begun since ``seen`` was read.
+        """
         working = {each.process: True for each in seen.notes if not each.waits}
         return self._write(note, json.dumps(working), LIVE_FOR)
 
@@ -151,6 +173,7 @@ class ArchiverNotes:
         self._redis.execute(Command[Any]("HDEL", self._keys[0], process))
 
     def record_location(self, location: str) -> None:
+        """Stores the location of the active archive."""
         self._redis.execute(Command[Any]("HSET", self._keys[1], "location", location))
 
     def _write(self, note: ArchiverNote, *claim: object) -> bool:

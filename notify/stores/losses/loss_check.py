@@ -1,4 +1,10 @@
-"""Lets a process that has seen nothing of Redis yet notice that Redis is behind the archive."""
+"""Checks, when a process starts, whether Redis has lost data that the archive still has.
+
+A running process notices such a loss because Redis's counters go backwards. A worker or scheduler
+that has just started remembers no earlier values, so it takes them from the archive (the SQL
+database) instead. If Redis is behind, a *hold* begins: nothing is sent until Redis is restored,
+because lost opt-outs or outcomes could otherwise cause unwanted or duplicate messages.
+"""
 
 import logging
 from collections.abc import Mapping
@@ -24,10 +30,11 @@ def notice_loss(
 ) -> None:
     """Begins a hold if the archive has changes or results that Redis lacks.
 
-    Sending does not depend on the archive, so one that cannot be read is only logged. Raises
+    Sending does not depend on the archive, so an archive that cannot be read is only logged. Raises
     ``LedgerUnavailable``.
     """
-    # Redis is read after the archive, so a working archiver causes no alarm.
+    # Redis is read after the archive. Otherwise changes that were archived between the two reads
+    # would look like a loss.
     found, page = probe.result, redis.read()
     problem = found.problem
     if found.meta and _is_wrong_archive(archivers, found.meta, probe.url):
@@ -39,7 +46,8 @@ def notice_loss(
             log.warning(_NOT_COMPARED, extra=event(problem=problem))
         ledger.restore.check()
         return
-    # A change that is still in the log may be archived without being counted in the position yet.
+    # A change that is still in Redis's log may be archived already, although Redis's position (the
+    # number of the last archived change that it has) does not include it yet. Ignore those.
     pending = {(each.subject, each.entry) for each in page.changes}
     counted = (seq for seq, subject, entry in found.changes if (subject, entry) not in pending)
     ledger.restore.remember(max(counted, default=0), ledger.restore.waiting)
@@ -47,9 +55,10 @@ def notice_loss(
 
 
 def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | None = None) -> bool:
-    """Begins a hold if Redis is behind the archive, or has ``noted`` another one's identity.
+    """Begins a hold if Redis is behind the archive, or belongs to a different archive.
 
-    Returns whether there is a hold. Raises ``LedgerUnavailable``.
+    ``meta`` has the archive's counters, and ``noted`` is the identity of the archive that Redis has
+    stored. Returns whether there is a hold. Raises ``LedgerUnavailable``.
     """
     watch = ledger.restore
     watch.remember_durable(meta.get(COUNTER, 0))
@@ -62,11 +71,12 @@ def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | N
 
 
 def _is_wrong_archive(archivers: ArchiverNotes, meta: Mapping[str, int], url: str) -> bool:
-    """Whether the site uses another archive, so that this one proves nothing about Redis.
+    """Whether the installation uses another archive, so that this one proves nothing about Redis.
 
     Raises ``LedgerUnavailable``.
     """
     roll, address = archivers.read(), archive_address(url)
-    # Only a file's address tells the archive from its copies.
+    # An SQLite file's address distinguishes the archive from its copies. A PostgreSQL address
+    # differs between hosts, so there only a different identity counts.
     others = roll.rivals if sqlite_file(url) else roll.owners
     return roll.needs_recover(meta, address) or bool(others(identity_of(meta), address))

@@ -1,9 +1,13 @@
-"""RabbitMQ's identity, by which a restored Redis recognizes queues that are newer than itself.
+"""Detects that a RabbitMQ queue was deleted and created again, and so has lost its messages.
 
-Each queue that Notify creates is bound to the exchange ``notify.identity``, to which nothing is
-published. The routing key is the time of its creation in microseconds. The binding travels with
-RabbitMQ's data directory, and vanishes with its queue. ``PREFIX:queues:identities`` has the keys
-that Redis knows. A queue without such a binding proves nothing.
+Such a loss is normally recorded in Redis when the queue is found missing, but a Redis that was
+restored from a backup may not know of it. So each queue carries an *identity*, which is the time of
+its creation in microseconds. Redis stores the identities that it knows in
+``PREFIX:queues:identities``, and a queue with a different one has been replaced.
+
+The identity is the routing key of a binding from the exchange ``notify.identity``, to which nothing
+is published. Such a binding is kept in RabbitMQ's data directory, and vanishes with its queue.
+Nothing is concluded about a queue that has no such binding.
 """
 
 from collections.abc import Collection, Mapping
@@ -19,11 +23,11 @@ from notify.stores.losses.queue_losses import QueueLossNotes
 _EXCHANGE: Final = "notify.identity"
 
 IdentitiesByQueue: TypeAlias = Mapping[str, Collection[int]]
-"""By queue. One that two processes have created at once has two."""
+"""Creation times by queue name. Concurrent declarations can leave a queue with two."""
 
 
 def with_identities(plan: Topology, new: Collection[str], now: datetime) -> Topology:
-    """Adds the bindings for the queues that are about to be created."""
+    """Returns the topology with an identity binding for each queue in ``new``."""
     if not new:
         return plan
     own = (Binding(exchange=_EXCHANGE, queue=each, routing_key=str(micros(now))) for each in new)
@@ -32,6 +36,7 @@ def with_identities(plan: Topology, new: Collection[str], now: datetime) -> Topo
 
 
 def read_identities(api: Management) -> IdentitiesByQueue:
+    """Reads the queues' identities from RabbitMQ's management API."""
     found: dict[str, list[int]] = {}
     for each in api.ask("/bindings/{vhost}") or ():
         if each["source"] == _EXCHANGE and each["routing_key"].isdecimal():
@@ -40,7 +45,7 @@ def read_identities(api: Management) -> IdentitiesByQueue:
 
 
 def replaced_queues(identities: IdentitiesByQueue, losses: QueueLossNotes) -> dict[str, datetime]:
-    """Returns when each queue was created of which Redis knows a predecessor."""
+    """Returns the creation time of each queue that has replaced one which Redis knows."""
     declared, known = losses.declared(), losses.identities()
     return {
         queue: instant(min(own))
@@ -50,7 +55,10 @@ def replaced_queues(identities: IdentitiesByQueue, losses: QueueLossNotes) -> di
 
 
 def adopt_identities(identities: IdentitiesByQueue, losses: QueueLossNotes) -> Collection[str]:
-    """Notes the replaced queues as lost and returns them. It must precede ``record_declared``."""
+    """Marks the replaced queues as lost, stores all identities, and returns the replaced queues.
+
+    Call it before ``QueueLossNotes.record_declared``, or a new queue would count as replaced.
+    """
     replaced = replaced_queues(identities, losses)
     losses.mark_lost_at(replaced)
     losses.store_identities({queue: min(own) for queue, own in identities.items()})

@@ -1,10 +1,14 @@
-"""Which of RabbitMQ's queues have lost their messages, and when.
+"""Remembers in Redis which of RabbitMQ's queues have lost their messages, and when.
 
-    PREFIX:queues:declared    the names of the queues that this site has ever declared
+If a queue that Notify has declared before turns out to be missing, its messages are gone. The
+process that declares it again saves the time here. Monitoring reports the loss, and
+``notify recover`` uses the times to work out which notifications were in the queue.
+
+    PREFIX:queues:declared    the names of the queues that this installation has ever declared
     PREFIX:queues:recreated   when each of them was found missing, until ``notify recover`` has run
     PREFIX:queues:identities  when each of them was created; see ``queue_identities``
 
-Times are by Redis's clock, like those of the ledger's records.
+Times are by Redis's clock, like the times that Redis stores for each notification.
 """
 
 from collections.abc import Collection, Mapping
@@ -18,20 +22,21 @@ from notify.stores.broker.topology import delay_queue, work_queue
 from notify.stores.ledger.admissions import any_moved_key
 from notify.stores.redis.connection import Command, Script, SharedRedis
 
+# Stores the current time, in microseconds, as the time of loss of each queue in ARGV.
 _RECORD: Final = Script("""
 local time = redis.call('TIME')
 for _, queue in ipairs(ARGV) do
   redis.call('HSET', KEYS[1], queue, string.format('%.0f', time[1] * 1000000 + time[2]))
 end
 """)
-# ARGV: queues and their times
+# Stores each queue's time of loss, unless a later one is stored. ARGV: queues and their times.
 _RECORD_AT: Final = Script("""
 for n = 1, #ARGV, 2 do
   local noted = tonumber(redis.call('HGET', KEYS[1], ARGV[n])) or 0
   if noted < tonumber(ARGV[n + 1]) then redis.call('HSET', KEYS[1], ARGV[n], ARGV[n + 1]) end
 end
 """)
-# ARGV: queues and their times
+# Deletes each queue's time of loss if it is still the given one. ARGV: queues and their times.
 _FORGET: Final = Script("""
 for n = 1, #ARGV, 2 do
   local queue, time = ARGV[n], ARGV[n + 1]
@@ -44,25 +49,29 @@ end
 class QueueLosses:
     """For each queue, the time before which its messages are gone.
 
-    ``everywhere`` is the operator's time. It applies to all queues, or ``only`` to some.
+    ``times`` are the losses that Notify has detected. ``everywhere`` is a time that the operator
+    has stated. It applies to all queues or, if ``only`` names any, just to those.
     """
 
     times: Mapping[str, datetime] = field(default_factory=dict)
     everywhere: datetime | None = None
     any_moved: bool = False
-    """Whether a normal notification may have been in a bulk queue. Its record does not say."""
+    """Whether notifications of normal priority may have been moved to the bulk queues.
+
+    A notification's record does not say which queue it was in, so both must then be considered.
+    """
     only: Collection[str] = ()
 
     def __bool__(self) -> bool:
         return bool(self.times or self.everywhere)
 
     def of_queue(self, queue: str, since: datetime) -> bool:
-        """Whether a queue has lost what it had at that time."""
+        """Whether the queue has lost the messages that it had at the time ``since``."""
         stated = self.everywhere if not self.only or queue in self.only else None
         return any(since < each for each in (self.times.get(queue), stated) if each)
 
     def cover(self, channel: str, priority: str, since: datetime, delay: int = 0) -> bool:
-        """Whether a message is gone that was published then, with a delay of so many seconds."""
+        """Whether a message that was published at ``since``, with ``delay`` seconds, is lost."""
         if delay and self.of_queue(delay_queue(priority, delay), since):
             return True
         queued = since + timedelta(seconds=delay)
@@ -71,7 +80,7 @@ class QueueLosses:
 
 
 class QueueLossNotes:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Reads and writes the three keys. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
@@ -116,6 +125,6 @@ class QueueLossNotes:
         return QueueLosses(times, any_moved=bool(moved.reply))
 
     def forget(self, losses: QueueLosses) -> None:
-        """Removes these notes. One that a later loss has replaced stays."""
+        """Removes the notes of these losses. A queue that has had a later loss keeps its note."""
         pairs = ((queue, micros(at)) for queue, at in losses.times.items())
         self._redis.run(_FORGET, [self._recreated], [*chain.from_iterable(pairs)])

@@ -1,4 +1,11 @@
-"""Tells Redis which archive a process uses, so that the doctor notices if they differ."""
+"""Publishes in Redis which archive each process uses, so that a misconfigured host is noticed.
+
+All hosts of an installation must share one archive, which is its SQL database. Their URLs cannot
+simply be compared: different URLs may lead to one PostgreSQL database, and the same SQLite path is
+a different file on each host. So the API, the scheduler and the archiver each compute a hash of the
+actual database, its *location*, and keep it in an expiring note in Redis. ``notify doctor`` reports
+if the notes differ.
+"""
 
 import hashlib
 import os
@@ -23,9 +30,13 @@ _RETRY_AFTER: Final = 5.0
 
 
 def archive_location(url: str, opened: "Database | None" = None) -> str:
-    """A hash that is equal for all URLs of one archive. Raises ``StoreUnavailable``."""
+    """Returns a hash that is equal for all URLs of one archive. Raises ``StoreUnavailable``.
+
+    For PostgreSQL it queries the server, through ``opened`` if that is given.
+    """
     if file := sqlite_file(url):
-        # The file may not exist yet. Containers have host names of their own, also on one volume.
+        # The file may not exist yet, so the nearest existing folder identifies it. The host name is
+        # left out in containers, which have different names even if they share a volume.
         path = file.resolve()
         folder = next(each for each in path.parents if os.access(each, os.F_OK))
         host, found = "" if in_container() else socket.gethostname(), folder.stat()
@@ -41,7 +52,10 @@ def archive_location(url: str, opened: "Database | None" = None) -> str:
 
 
 def archive_address(url: str) -> str:
-    """Like ``archive_location``, without a connection. For PostgreSQL, it differs between hosts."""
+    """Returns a substitute for ``archive_location`` that needs no connection to the database.
+
+    For SQLite it is the same hash. For PostgreSQL it is a hash of the URL and this host's name.
+    """
     if sqlite_file(url):
         return archive_location(url)
     server_and_database = url.partition("?")[0].rpartition("@")[2]
@@ -60,10 +74,11 @@ def _hash(facts: str) -> str:
 def announcing_archive(
     settings: Settings, process: str, *, in_child: bool = False
 ) -> Iterator[None]:
-    """Renews this process's note in a thread, and removes it at the end. Outages are ignored.
+    """Keeps this process's note in Redis renewed from a thread, and removes it at the end.
 
-    ``in_child`` keeps PostgreSQL's libraries out of this process's memory. Starting a child is
-    costly, so its answer is used for as long as the other processes agree with it.
+    Outages are ignored. With ``in_child``, a child process queries PostgreSQL, which keeps its
+    libraries out of this process's memory. Starting a child is costly, so its last answer is reused
+    for as long as all other processes report the same location.
     """
     name, stop, url = process_name(process), threading.Event(), settings.archive.url
 

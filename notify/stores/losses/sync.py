@@ -1,11 +1,20 @@
-"""The archiver's side of the directory: takes changes from the log, and restores subjects.
+"""The Redis side of keeping people, preferences and suppressions the same in Redis and in SQL.
 
-A step begins with ``read`` and ends with ``settle``, which does nothing if Redis has changed in
-between: through another archiver's step, or through a loss. ``watch`` describes the hash.
+Each such thing is a *subject*: one hash in Redis. Every write to a subject is also appended to the
+*change log*, a Redis stream. The archiver process moves those changes to the archive (the SQL
+database), which numbers them. Redis's *position* is the number up to which it has all archived
+changes. If Redis has lost data, sending waits while the archiver restores the subjects from the
+archive. If the archive is behind instead, the subjects that differ are *copied* into the log again.
+
+One step of the archiver begins with ``read`` and ends with ``settle``. That does nothing if Redis
+has changed in between, through another archiver's step or through a loss. ``directory.loss_watch``
+describes the *state hash*, which has the position, and explains a *hold*, the longer wait after
+Redis has also lost outcomes of sends.
 
 A missing key is no evidence of a removal, because Redis may have lost it. So the sorted sets
 ``consent:emptied`` and ``consent:forgotten`` list the subjects that a recent change has emptied or
-erased, by its time in microseconds. Only these are removed from an archive that was restored.
+erased, scored by its time in microseconds. Only these subjects are removed from an archive that was
+restored from a backup.
 """
 
 import json
@@ -51,9 +60,11 @@ from notify.stores.losses.archive_identity import ADOPT_ARCHIVE, MERGE_FUNCTIONS
 from notify.stores.redis.connection import Command, Script, SharedRedis, translated
 
 PAGE: Final = 1000
-"""So many entries or subjects block the server for a few milliseconds."""
+"""The log entries or subjects that one script handles, which blocks Redis for milliseconds."""
 INDEXED: Final = (TENANTS, FOLLOWING, *EXPIRING_SUBJECTS)
-"""How the subjects begin whose lists are derived from them, and are rebuilt with them."""
+"""The key prefixes of the subjects that have derived keys, which a restore must rebuild too."""
+# The subjects for which release 0.4 and earlier stored only the key that workers read: marks of
+# erased addresses, and providers' modes. Each pattern matches such a key.
 _ADOPTED: Final = {
     ERASURE_MARKS: re.compile("erased:(.+)"),
     PROVIDER_MODES: re.compile("a:(.+):mode"),
@@ -62,7 +73,7 @@ _ADOPTED: Final = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LogPage:
-    """The oldest changes in the log, and the fields of the hash at the same moment."""
+    """The oldest changes in the log, and the fields of the state hash at the same moment."""
 
     changes: tuple[Change, ...]
     version: str
@@ -114,17 +125,21 @@ class ChangeSync:
         return _READ.command(self._keys, [limit], _read_page, read_only=True)
 
     def adopt_archive(self, archived: Mapping[str, int]) -> None:
-        """Records the identity of the archive with these rows of ``meta``."""
+        """Saves the archive's identity in Redis, and begins a restore if it is another archive.
+
+        ``archived`` are the rows of the archive's table ``meta``. ``archive_identity`` has the
+        details.
+        """
         history = int(has_history(archived)), archived[LAST_RECORD]
         arguments = archived[IDENTITY], secrets.token_hex(8), *history
         self._redis.run(ADOPT_ARCHIVE, self._keys[1:], arguments)
 
     def compare_counter(self, archived: int) -> None:
-        """Begins a hold if Redis is marked, or its counter is below the archive's."""
+        """Begins a hold if Redis has a backup's mark, or its counter is below the archive's."""
         self._redis.run(_COMPARE_COUNTER, self._keys, [f"0:{archived}"])
 
     def mark_lost(self, *, everything: bool = False) -> None:
-        """Makes notifications wait. With ``everything``, the restore begins at the first change."""
+        """Pauses sending until Redis is restored; with ``everything``, from the first change on."""
         self._redis.run(_MARK_LOST, self._keys, [secrets.token_hex(8) if everything else ""])
 
     def settle(
@@ -138,7 +153,9 @@ class ChangeSync:
     ) -> bool:
         """Removes the page from the log, writes the restored subjects, and moves the position.
 
-        ``complete`` ends the wait, but no hold. Returns False if the step has to be made again.
+        ``complete`` says that nothing is left to restore, and lets sending resume unless there is a
+        hold. ``archiver`` says that the caller is an archiver. Returns False if the step has to be
+        repeated.
         """
         arguments = (
             *(page.version, secrets.token_hex(8), position, int(complete), int(archiver)),
@@ -152,7 +169,10 @@ class ChangeSync:
         return settled
 
     def index(self, changes: Iterable[Change]) -> None:
-        """Indexes the tenants and addresses in these changes, which any release may have made."""
+        """Updates the search indexes of tenants and addresses for these changes.
+
+        The process that made a change may be of a release that does not maintain those indexes.
+        """
         changes = [*changes]
         self._tenants.repair(_tenants_among(each.subject for each in changes))
         self._addresses.repair(
@@ -165,7 +185,7 @@ class ChangeSync:
         )
 
     def reindex(self, subjects: Sequence[str]) -> None:
-        """Repairs the lists of ``INDEXED`` subjects, which 0.3 and earlier did not restore."""
+        """Rebuilds the derived keys of ``INDEXED`` subjects. Releases up to 0.3 did not do so."""
         self._redis.run(_REINDEX, self._keys, subjects)
 
     # Copying what Redis has and the archive lacks.
@@ -193,9 +213,10 @@ class ChangeSync:
             lowest = f"{'(' if first == last else ''}{last:.0f}"
 
     def marks_and_modes(self) -> Iterator[list[str]]:
-        """Yields pages of the subjects of erasure marks and providers' modes. Writes missing ones.
+        """Yields pages of the subjects of erased addresses' marks and of providers' modes.
 
-        It scans the whole database.
+        It creates those subjects that are missing; see ``adopt``. It scans the whole Redis
+        database.
         """
         for keys in self._scan("[ae][:r]*", 10 * PAGE):  # one scan for both "a:" and "erased:"
             yield self.adopt(
@@ -208,7 +229,7 @@ class ChangeSync:
             )
 
     def adopt(self, subjects: list[str]) -> list[str]:
-        """Updates these marks or modes from the keys that workers read, and returns them."""
+        """Writes these marks' or modes' subjects from the keys that workers read; returns them."""
         if subjects:
             self._redis.run(_ADOPT, self._keys, subjects)
         return subjects
@@ -241,6 +262,7 @@ class ChangeSync:
         return bool(self._redis.run(_COPY, self._keys, arguments))
 
     def records_checkpoint(self) -> int:
+        """Returns Redis's copy of the archive's record counter; see ``archive.records.counter``."""
         return self.read(limit=1).records_checkpoint
 
     def store_records_checkpoint(self, number: int) -> None:
@@ -276,6 +298,8 @@ def _encode(states: Sequence[SubjectState]) -> str:
     )
 
 
+# The functions and constants that the scripts below share. KEYS are the log and the state hash. The
+# Lua code calls a subject that expires, such as a cancellation, a "fact".
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -315,6 +339,7 @@ end
 """
 )
 
+# Writes each mark's or mode's subject in ARGV from the key that workers read.
 _ADOPT: Final = Script(
     _PRELUDE
     + """
@@ -328,6 +353,8 @@ end
 """
 )
 
+# Scans one page of the set "emptied" or "forgotten" (ARGV[1]) from a cursor (ARGV[2]). Returns the
+# next cursor, and those of the page's subjects that do not exist.
 _REMOVED: Final = Script(
     _PRELUDE
     + """
@@ -353,17 +380,24 @@ return {redis.call('HMGET', KEYS[2], 'version', 'position', 'lost', 'archiver', 
 
 _COMPARE_COUNTER: Final = Script(WATCH_FUNCTIONS + "watch_restore(KEYS[2], ARGV[1])")
 
+# Raises the checkpoint of the archive's records to ARGV[1], and never lowers it.
 _RECORD_CHECKPOINT: Final = Script("""
 if tonumber(ARGV[1]) > (tonumber(redis.call('HGET', KEYS[2], 'records')) or 0) then
   redis.call('HSET', KEYS[2], 'records', ARGV[1])
 end
 """)
 
+# Marks a loss, which pauses sending. If ARGV[1] is a new version, the position is reset to 0.
 _MARK_LOST: Final = Script("""
 redis.call('HSETNX', KEYS[2], 'lost', redis.call('TIME')[1] .. '000')
 if ARGV[1] ~= '' then redis.call('HSET', KEYS[2], 'position', 0, 'version', ARGV[1]) end
 """)
 
+# Ends a step: deletes the archived entries from the log, writes the restored subjects, and stores
+# the new position. Returns 1, or 0 if the step must be repeated, for example because the state hash
+# has another version, or a restored subject has a newer change in the log. ARGV: the version that
+# was read, the next version, the position, the flags ``complete`` and ``archiver``, the entries'
+# ids as JSON, and the restored subjects from ``_encode``.
 _SETTLE: Final = Script(
     _PRELUDE
     + MERGE_FUNCTIONS
@@ -453,6 +487,7 @@ return settling and 0 or 1
 """
 )
 
+# Defines the Lua function compare, which checks a subject in Redis against its archived state.
 _COMPARE: Final = (
     _PRELUDE
     + """
@@ -477,6 +512,7 @@ end
 """
 )
 
+# Returns the subjects that differ from their archived states, which ARGV[1] has from ``_encode``.
 _DIFFERING: Final = Script(
     _COMPARE
     + """
@@ -488,6 +524,9 @@ return subjects
 """
 )
 
+# Appends a change to the log for each subject that differs from its archived state. ARGV: the
+# number of the archive's last change, and the states from ``_encode``. Returns 0, and does nothing,
+# if Redis is behind the archive or the log is longer than a page.
 _COPY: Final = Script(
     _COMPARE
     + """

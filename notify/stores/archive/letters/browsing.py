@@ -1,4 +1,9 @@
-"""Lists and counts dead letters for a screen: with bounded work, and without their content."""
+"""Lists and counts dead letters (notifications that were given up) for the web console.
+
+A page must load quickly however many letters match. So these queries do not read the letters'
+content, and count only up to a given limit. ``freeze`` fixes a selection while an operator confirms
+an action on it.
+"""
 
 import json
 from collections import Counter
@@ -39,9 +44,10 @@ class LetterSummary:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LetterPage:
-    """A page of ``letters``, and the counts of ``counted`` letters from its first one on.
+    """A page of ``letters``, with counts by value for the console's filters.
 
-    ``counts`` has the keys reason, provider, template and day; "" stands for no value.
+    The counts cover ``counted`` matching letters, beginning with the page's first. ``counts`` has a
+    counter for each of the keys reason, provider, template and day; "" stands for no value.
     """
 
     letters: Sequence[LetterSummary]
@@ -82,7 +88,7 @@ def browse(
 
 
 def _day(time: datetime, zone: tzinfo) -> str:
-    with suppress(OverflowError):  # A foreign publisher's time may be at the edge of the calendar.
+    with suppress(OverflowError):  # A publisher may have sent a time near the year 1 or 9999.
         time = time.astimezone(zone)
     return time.date().isoformat()
 
@@ -90,8 +96,11 @@ def _day(time: datetime, zone: tzinfo) -> str:
 def freeze(
     archive: Database, wanted: DeadLetterFilter, at_most: int
 ) -> tuple[DeadLetterFilter, int]:
-    """Counts the ``at_most`` oldest matches, and narrows the filter to their time and their
-    numbers, so that letters that are archived later do not match it."""
+    """Returns a filter for only the letters that match now, and the number of those letters.
+
+    It covers the ``at_most`` oldest matches. The filter is narrowed to their time range and their
+    highest number, so that letters that are archived later do not match it.
+    """
     with archive.reading() as connection:
         search = _search(connection, replace(wanted, oldest=True, limit=at_most))
         found = search.page(DEAD_LETTERS.c.seq, DEAD_LETTERS.c.dead_at).subquery()
@@ -108,9 +117,10 @@ def last_number(archive: Database) -> int:
 
 
 def _search(connection: Connection, wanted: DeadLetterFilter) -> Search:
-    """Builds the search for a filter, and makes PostgreSQL read a covering index in order.
+    """Builds the search for a filter, and makes PostgreSQL use the covering index if it should.
 
-    PostgreSQL takes no hints, but ``FACETS`` is the only index that needs no sorting.
+    PostgreSQL takes no index hints. But that index, ``schema.FACETS``, is the only one that needs
+    no sorting, so discouraging sorts selects it.
     """
     search = Search(connection, wanted)
     if search.covered:

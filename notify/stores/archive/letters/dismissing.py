@@ -1,8 +1,13 @@
-"""Dismisses dead letters that an operator has decided not to send again.
+"""Dismisses dead letters (failed notifications) that an operator has decided not to send again.
 
-A dismissed letter keeps its content, and a replay can still name it. But it is no longer open: it
-needs nobody's attention, replays by filter skip it, and ``keep_open`` does not protect it.
-A replay that has already started skips it too, unless that has taken it: then it stays open.
+A dead letter is *open* until it is dealt with, for example by a *replay*, a job that sends letters
+again. A dismissed letter keeps its content, and can still be replayed by naming it. But it needs
+nobody's attention, replays by filter skip it, and the longer retention of open letters
+(``keep_open``) does not apply to it.
+
+A letter that waits in a replay that has already started is dismissed too, and the replay skips it.
+If the replay has *taken* the letter, which means that it is about to publish it, the letter stays
+open.
 """
 
 from collections.abc import Sequence
@@ -21,9 +26,10 @@ from notify.stores.archive.schema import DEAD_LETTERS, REPLAY_LETTERS
 
 DISMISSED_REMARK: Final = "it was dismissed before its turn"
 _PAGE_SIZE: Final = 500
-_LOCK: Final = 0x6E6F7471  # any number that is only ours
+_LOCK: Final = 0x6E6F7471  # the key of an advisory lock; any otherwise unused number will do
 _REPLAYS: Final = REPLAY_LETTERS.c
-# A replay that is resumed tries again what it has failed to publish.
+# The condition that a letter waits in its replay. That includes one that the replay has failed to
+# publish, because a resumed replay tries it again.
 _WAITS: Final = _REPLAYS.generation.is_(None) & (
     func.coalesce(_REPLAYS.result, "failed") == "failed"
 )
@@ -35,7 +41,7 @@ _IS_TAKEN: Final = exists().where(
 
 
 class InReplays(NamedTuple):
-    """How many open letters still wait in replays, and how many are already on their way."""
+    """How many open letters still wait in replays, and how many the replays have taken."""
 
     waiting: int
     taken: int
@@ -44,7 +50,7 @@ class InReplays(NamedTuple):
 def lock_replays(connection: Connection) -> None:
     """Keeps others from taking or dismissing letters until the transaction ends.
 
-    SQLite has one writer anyway.
+    SQLite needs no lock, because it allows only one writer at a time.
     """
     if connection.dialect.name == "postgresql":
         connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
@@ -66,7 +72,7 @@ def count_dismissible(
 
 
 def count_in_replays(archive: Database, wanted: DeadLetterFilter | Sequence[int]) -> InReplays:
-    """Counts those of the selected letters that replays have. Raises ``StoreUnavailable``."""
+    """Counts the selected open letters that are part of a replay. Raises ``StoreUnavailable``."""
     waits = exists().where(_REPLAYS.dead_seq == DEAD_LETTERS.c.seq, _WAITS)
     with archive.reading() as connection:
         query = _select_open(connection, wanted, func.count(DEAD_LETTERS.c.seq))
@@ -105,5 +111,5 @@ def _select_open(
         query = Search(connection, replace(wanted, state=wanted.state or OPEN)).letters(*columns)
     else:
         query = select(*columns).where(DEAD_LETTERS.c.seq.in_(wanted))
-    # Written like this, the condition does not replace the index that was chosen.
+    # The + "" keeps the planner from using the index on the state instead of the chosen one.
     return query.where(DEAD_LETTERS.c.state + "" == OPEN)

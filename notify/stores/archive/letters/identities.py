@@ -1,4 +1,13 @@
-"""Tells a copy of a stored dead letter from the letter of an id that was used again."""
+"""Computes the key by which the archive recognizes a dead letter that it has stored already.
+
+A dead letter is a notification that was given up. RabbitMQ may deliver it to the archive twice, so
+each is stored under a unique *identity*. Ordinarily that is a hash of its id, generation (the
+number of the send under that id), content and reason.
+
+But an id may be used for a new notification once its retention has ended, and that may fail in just
+the same way. Such a letter is no duplicate, so its identity also includes the time at which it was
+accepted.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
@@ -17,9 +26,10 @@ from notify.stores.archive.schema import DEAD_LETTERS
 def letter_identities(
     connection: Connection, letters: Sequence[DeadLetter], retention: Callable[[str | None], float]
 ) -> list[str]:
-    """Returns the identity under which each letter is stored. The caller has locked the records.
+    """Returns the identity under which to store each letter. The caller holds ``lock_records``.
 
-    A letter has its ordinary identity, unless that belongs to another use of its id.
+    A letter that was accepted within the retention of a stored letter with the same ordinary
+    identity is a duplicate, and gets that letter's identity. ``retention(channel)`` is in seconds.
     """
     ordinary, found = [*map(identity, letters)], []
     uses = _stored_uses(connection, letters, ordinary)
@@ -41,7 +51,11 @@ def letter_identities(
 def _stored_uses(
     connection: Connection, letters: Sequence[DeadLetter], ordinary: Sequence[str]
 ) -> dict[str, dict[str, datetime]]:
-    """By ordinary identity: the identities of the stored letters, and when those were accepted."""
+    """Returns the stored letters that these letters could be duplicates of.
+
+    The result maps each ordinary identity to the stored letters' actual identities, each with its
+    time of acceptance.
+    """
     columns = DEAD_LETTERS.c
     parts = columns.id, columns.generation, columns.digest, columns.reason
     keys = {
@@ -50,7 +64,8 @@ def _stored_uses(
     }
     uses: dict[str, dict[str, datetime]] = defaultdict(dict)
     query = select(columns.identity, columns.first_queued, *parts)
-    # An erased letter has only its identity.
+    # Search by identity, because an erased letter has lost its id. Search by id too, because the
+    # letter of a reused id does not have the ordinary identity.
     for wanted in (
         among(connection, columns.identity, ordinary),
         among(connection, columns.id, {clean(each.id) for each in letters if each.id}),

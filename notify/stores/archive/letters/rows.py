@@ -1,7 +1,8 @@
-"""Converts dead letters to rows and back.
+"""Converts dead letters (notifications that were given up) to rows of the archive and back.
 
-A row holds the letter's own fields, and derived columns for searching: the last attempt's code, the
-template, the batch and schedule, a hash of the recipient, and the searchable text.
+A row holds the letter's own fields, and derived columns for searching: the last attempt's error
+code, the template, the batch (bulk send) and the schedule that it came from, a hash of the
+recipient, and the searchable text. This module also defines the states of a stored letter.
 """
 
 import json
@@ -21,12 +22,15 @@ from notify.formats.recipients import hash_recipient
 from notify.stores.archive.columns import clean, indexed
 
 OPEN: Final = "open"
+"""Nobody has dealt with the letter yet."""
 REPLAYED: Final = "replayed"
+"""The notification was published again."""
 DELIVERED: Final = "delivered"
-"""A receipt has shown that the notification arrived after all."""
+"""A provider's receipt has shown that the notification arrived after all."""
 DISMISSED: Final = "dismissed"
 """An operator has decided not to send it again."""
 ERASED: Final = "erased"
+"""Its recipient's personal data was erased, and only a stub for statistics is left."""
 LETTER_STATES: Final = (OPEN, REPLAYED, DELIVERED, DISMISSED, ERASED)
 
 # A letter's fields by how they are stored: unchanged, cut to fit an index, as JSON, as times.
@@ -40,7 +44,8 @@ _MAX_VALUE: Final = 256
 _MAX_WORDS: Final = 4000
 _ROW: Final = re.compile(r"(.+):[0-9]+")
 _OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9][a-z0-9_-]*):.+")
-# A row of a schedule's audience: its batch is named after the schedule and the planned instant.
+# The id of one recipient's notification from a schedule with many recipients. Its prefix is the
+# name of the batch, which consists of the schedule's name and the planned time.
 _AUDIENCE: Final = re.compile(
     r"schedule-([a-z0-9][a-z0-9_-]*)-\d{8}T\d{6}(?:\d{6})?Z:\d+", re.ASCII
 )
@@ -48,11 +53,11 @@ _AUDIENCE: Final = re.compile(
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchivedLetter:
-    """A dead letter in the archive.
+    """A dead letter in the archive, with its number ``seq`` and its state.
 
-    ``count`` is how often a message without an id was seen; a redelivery after a crash counts too.
-    ``code`` is from the last attempt. ``batch`` and ``schedule`` are derived from the id or the
-    labels.
+    ``count`` is how often an identical message without an id was seen; a redelivery after a crash
+    counts too. ``code`` is the provider's error code from the last attempt. ``batch`` and
+    ``schedule`` are derived from the id or the labels.
     """
 
     seq: int
@@ -79,7 +84,10 @@ class ArchivedLetter:
 def to_rows(
     letters: Sequence[DeadLetter], now: datetime, identities: Sequence[str] = ()
 ) -> list[dict[str, Any]]:
-    """Returns one row for each identity, from its first letter. No content makes this raise."""
+    """Returns the rows for these letters. Texts are cleaned, so no content makes this raise.
+
+    Letters with the same identity are duplicates, and give only one row, from the first of them.
+    """
     rows: dict[str, dict[str, Any]] = {}
     for key, letter in zip(identities or map(identity, letters), letters, strict=True):
         if key in rows:
@@ -99,7 +107,7 @@ def _to_row(letter: DeadLetter) -> dict[str, Any]:
         None if data is None else readable_json(data),
         letter.detail,
     ]
-    if letter.is_secret:  # A search would reveal it, digit by digit.
+    if letter.is_secret:  # A text search could reveal a one-time code, digit by digit.
         texts = [letter.detail]
     words = "\n".join(text for text in texts if isinstance(text, str) and text)
     recipient = letter.recipient
@@ -138,7 +146,8 @@ def from_row(row: Mapping[str, Any]) -> ArchivedLetter:
 def _batch_of(letter: DeadLetter) -> str | None:
     """Returns the batch from an id like ``file-2f1c:17``, or else from the label ``batch``.
 
-    A finished email's further recipients have such ids too, but are no rows.
+    A ready-made MIME email to several recipients gives the further recipients ids of that form too,
+    but those belong to no batch.
     """
     row = _ROW.fullmatch(letter.id or "")
     if row and not is_numbered_after(row[0], InternalLabels(letter.labels).first_id):
@@ -147,13 +156,16 @@ def _batch_of(letter: DeadLetter) -> str | None:
 
 
 def _schedule_of(id: str | None) -> str | None:
-    """The schedule whose occurrence has this id, or whose audience has this row."""
+    """Returns the name of the schedule that has generated this id, or None."""
     occurrence = _OCCURRENCE.fullmatch(id or "") or _AUDIENCE.fullmatch(id or "")
     return occurrence[1] if occurrence else None
 
 
 def _applications_schedule(letter: DeadLetter) -> str | None:
-    """The recurring schedule of an application, whose occurrences' ids have only its hash."""
+    """Returns the name of the schedule from the letter's label, if an application has created it.
+
+    The ids that such a schedule generates have only a hash of its name.
+    """
     name, application = _text(letter.labels.get("schedule")), (letter.id or "").partition(":")[0]
     return name if name and name.startswith(f"{application}.") else None
 

@@ -1,9 +1,13 @@
-"""Turns a filter into queries that find or count dead letters through one index.
+"""Builds the SQL queries that find or count dead letters (failed notifications) by a filter.
 
-SQLite does not know how often a value occurs, so we choose the most selective index for it and
-write the other conditions so that no index fits them. PostgreSQL gets the same queries: it has
-statistics, but relies on them too much when a query has a small limit. Where several values are
-all common, no index is selective; we then scan ``FACETS``, which is quicker than reading the rows.
+The table has an index for most fields of the filter, and a query is fast only if it reads the most
+selective of them. SQLite does not know how often a value occurs, so ``Search`` chooses the index
+itself, by counting a limited number of entries in each. It wraps the other columns in expressions,
+so that the planner cannot use their indexes. PostgreSQL gets the same queries: it has statistics,
+but relies on them too much when a query has a small limit.
+
+If all the filter's values are common, no index is selective. The query then scans ``FACETS``, a
+covering index of the filterable columns, which is quicker than reading the rows.
 """
 
 from collections import Counter
@@ -69,7 +73,12 @@ _SPARSE: Final = ("code", "template", "batch", "schedule")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SecretLetters:
-    """The secret letters, besides the urgent ones and those that are labelled as secret."""
+    """Describes the letters whose content is secret, so that a text search must not match it.
+
+    These are the letters with one of the ``templates`` or ``channels`` and, with
+    ``finished_email``, emails that were submitted as MIME. Urgent letters and those labelled as
+    secret always count.
+    """
 
     templates: tuple[str, ...]
     channels: tuple[str, ...]
@@ -77,7 +86,8 @@ class SecretLetters:
 
     def condition(self) -> ColumnElement[bool]:
         letters = DEAD_LETTERS.c
-        # A key of this name elsewhere in the notification only hides a letter too many.
+        # The keys are searched as text in the stored JSON. A false match merely hides one more
+        # letter.
         keys = SECRET_LABEL, "urgent", *(["mime"] if self.finished_email else [])
         stored = func.coalesce(letters.notification, "")
         return or_(
@@ -93,12 +103,14 @@ class DeadLetterFilter:
     """Selects the dead letters that match all given fields, with ``since <= dead_at < until``.
 
     An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
-    must have all ``labels``. ``text`` is a case-insensitive substring of subject, body, data or
-    detail; it has no index, so every letter that matches the rest is read. ``up_to`` is a letter's
-    number, and leaves out those archived after it. ``needs_attention`` selects the open letters
-    except cancelled and suppressed ones. ``except_codes`` leaves out the letters with one of these
-    codes from that time on, which is in epoch seconds. Of the ``secrets``, ``text`` finds only the
-    detail.
+    must have all ``labels``. ``up_to`` is a letter's number, and leaves out those archived after
+    it. ``needs_attention`` selects the open letters, except cancelled and suppressed ones.
+    ``except_codes`` is a tuple of error codes and a time in epoch seconds, and leaves out the
+    letters that have died with one of these codes since then.
+
+    ``text`` is a case-insensitive substring of subject, body, data or detail. It has no index, so
+    every letter that matches the rest is read. In the letters that ``secrets`` describes, only the
+    detail is searched.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -129,9 +141,10 @@ class DeadLetterFilter:
 
 
 class Search:
-    """Builds the queries for a filter. ``index`` is the one that drives them; "" if none helps.
+    """Builds the queries for one filter.
 
-    ``covered`` says that the conditions are checked in ``FACETS``.
+    ``index`` is the key in ``INDEXES`` of the index that they read, or "" if none helps.
+    ``covered`` is true if they check their conditions in the covering index ``FACETS``.
     """
 
     def __init__(self, connection: Connection, wanted: DeadLetterFilter) -> None:
@@ -227,7 +240,8 @@ class Search:
                 same = (other.c.dead_seq == letters.seq, other.c.dead_at == letters.dead_at)
                 found.append(exists().where(*_is_label(other, label), *same))
         if wanted.needs_attention:
-            # Like this, they fit no index, and so cannot replace the chosen one.
+            # The + "" keeps the planner from using these columns' indexes instead of the chosen
+            # one.
             found.append(letters.state + "" == OPEN)
             found.append((letters.reason + "").not_in([*map(str, INTENDED_REASONS)]))
         if wanted.except_codes:
@@ -245,8 +259,11 @@ class Search:
         return found
 
     def _choose_index(self, connection: Connection) -> tuple[str, bool]:
-        """Returns the most selective index, and whether even that leaves many letters to check
-        against other conditions. Sorts the labels so that the rarest is first."""
+        """Returns the most selective index, and whether even that one has many matching entries.
+
+        The flag is true only if there are other conditions to check those entries against. As a
+        side effect, the labels are sorted so that the rarest is first.
+        """
         wanted = self._filter
         found = [
             name
@@ -314,7 +331,7 @@ def count_by(connection: Connection, field: str, wanted: DeadLetterFilter) -> di
         query = search.letters(column, number).group_by(column)
         if field not in _SPARSE or search.index:
             return _most_first(connection.execute(query))
-        # The column's index is enough to count these.
+        # The column's partial index can count the letters with a value. The rest is computed below.
         query = query.where(column.is_not(None))
     rows = [(value, count) for value, count in connection.execute(query)]
     total = connection.execute(search.letters(number)).scalar_one()

@@ -1,4 +1,12 @@
-"""Adds, finds, counts and purges dead letters."""
+"""``DeadLetterStore``, which adds, finds, counts and purges the dead letters in the archive.
+
+A dead letter is a notification that Notify has given up on, with its content and the reason. The
+archiver process adds them. Operators inspect them through the console and the command line, and may
+start a *replay*, which sends them again.
+
+Adding a letter also writes the notification's *record*, which is its entry in the list of all
+notifications. Letters contain personal data, so the store also logs who has viewed them.
+"""
 
 import secrets
 import shutil
@@ -68,11 +76,12 @@ class Reveal:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Purge:
-    """Selects letters to delete: they match ``filter``, died before ``before``, and are not among
-    the newest ``keep``.
+    """Selects the letters to delete.
 
-    Open letters stay unless they died before ``open_before``, because somebody may still want to
-    send them. A letter that is part of an unfinished replay always stays.
+    They match ``filter``, died before ``before``, and are not among the newest ``keep``. If
+    ``open_before`` is set, open letters (those that nobody has dealt with) stay unless they died
+    before that time, because somebody may still want to send them. A letter that is part of an
+    unfinished replay always stays.
     """
 
     filter: DeadLetterFilter
@@ -82,9 +91,9 @@ class Purge:
 
 
 class DeadLetterStore(Database):
-    """The archive at an SQLAlchemy URL. Every method raises ``StoreUnavailable``.
+    """The dead letters in the archive at an SQLAlchemy URL. Methods raise ``StoreUnavailable``.
 
-    ``retention`` returns for a channel after how many seconds an id counts as new.
+    ``retention(channel)`` gives the seconds after which an id may be used for a new notification.
     """
 
     def __init__(
@@ -105,7 +114,7 @@ class DeadLetterStore(Database):
             connection.execute(insert(META).values(name=name, value=0))
             connection.execute(delete(META).where(META.c.name == name))
         if self.dialect == "sqlite" and self.url.database:
-            # Small writes still fit into the space that SQLite's log already has.
+            # The write above can succeed on a full disk, in space that SQLite's log already has.
             with suppress(OSError):
                 disk = shutil.disk_usage(self.url.database)
                 if disk.free < _MIN_FREE_BYTES < disk.total:
@@ -132,7 +141,7 @@ class DeadLetterStore(Database):
             new = add(connection, rows)
             insert_rows(connection, LABELS, [label for row in new for label in label_rows(row)])
             if len(new) < len(rows):
-                # The repeat of an erased letter must not bring the person back.
+                # A duplicate of an erased letter gets no record, which would restore personal data.
                 columns = DEAD_LETTERS.c
                 these = columns.identity.in_([row["identity"] for row in rows])
                 found = connection.execute(select(columns.identity, columns.state).where(these))
@@ -201,8 +210,7 @@ class DeadLetterStore(Database):
             return count_by(connection, field, wanted)
 
     def count_purgeable(self, *purges: Purge) -> dict[str, int]:
-        """Counts the letters that any of the purges would delete, by reason, largest count
-        first."""
+        """Counts the letters that any of the purges would delete, by reason, largest first."""
         columns = (DEAD_LETTERS.c.seq, DEAD_LETTERS.c.reason)
         with self.reading() as connection:
             letters = union(
@@ -276,8 +284,11 @@ def _add_to_sqlite(connection: Connection, letters: Sequence[RowValues]) -> Sequ
 
 
 def _add_to_postgresql(connection: Connection, letters: Sequence[RowValues]) -> Sequence[RowValues]:
-    """Inserts and returns the new letters. PostgreSQL itself decides which ones are new, because
-    another archiver may add the same letter at the same moment."""
+    """Inserts and returns the new letters.
+
+    PostgreSQL itself decides which ones are new, because another archiver may add the same letter
+    at the same moment.
+    """
     numbers = connection.exec_driver_sql(_POSTGRESQL_NEXT_SEQS, {"many": len(letters)}).scalars()
     numbered = [{**row, "seq": seq} for row, seq in zip(letters, numbers, strict=True)]
     # All archivers insert in the same order, so that they cannot deadlock.

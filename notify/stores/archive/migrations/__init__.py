@@ -1,14 +1,16 @@
-"""The archive's schema versions, applied by Alembic.
+"""Creates and upgrades the tables of the archive, Notify's SQL database, with Alembic.
 
-A change to a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``, and raises
-``NEWEST``. The file spells out its changes and imports nothing from the rest of ``archive``, which
-later releases will change. A released migration never changes, and only a backup undoes it.
+To change a table, add a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``, and raise
+``NEWEST``. The file must spell out its changes and import nothing from the rest of ``archive``,
+because later releases will change that code. A released migration never changes, and the only way
+to undo it is to restore a backup.
 
-A new version stops the processes of every earlier release. So what those can ignore, such as a
-table, an optional column or an index, goes into ``additions`` instead.
+Processes of earlier releases refuse to use an archive with a newer version. So a change that they
+can safely ignore, such as a new table, an optional column or an index, goes into ``additions``
+instead, which leaves the version as it is.
 
-The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 0.1, whose
-schema 7 is converted to 1 by ``from_schema_7``.
+The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 0.1, whose schema 7
+is converted to 1 by ``from_schema_7``.
 """
 
 from importlib.resources import files
@@ -20,9 +22,10 @@ from sqlalchemy import Connection, func, inspect, select, text
 from notify.errors import StoreUnavailable
 
 NEWEST: Final = 13
+# The last schema version of release 0.1.
 _OF_4202B41: Final = 7
 _VERSIONS: Final = "alembic_version"
-_LOCK: Final = 0x6E6F7469  # any number that is only ours
+_LOCK: Final = 0x6E6F7469  # the key of an advisory lock; any otherwise unused number will do
 # Alembic keeps its context in globals, so only one thread may use it at a time.
 _one_at_a_time: Final = Lock()
 

@@ -1,12 +1,14 @@
-"""Additions to schema 13. They have numbers of their own, and leave its version as it is.
+"""Backward-compatible additions to the archive's schema, which leave its version at 13.
 
-An addition is a table, an index, or a column that is nullable or has a default. A program that
-does not know it keeps working, so a rollback leaves it in place. Like a migration, a released
-addition never changes.
+A new schema version locks out the processes of earlier releases. An addition does not: it is a
+table, an index, or a column that is nullable or has a default, which older programs can ignore. So
+hosts can be upgraded one at a time, and a rollback leaves the addition in place. Additions have
+numbers of their own and, like migrations, never change once they are released.
 
-The row "additions" of ``meta`` has the highest number that was made. It tells a program that there
-is data which it does not know. What is missing is found by inspection instead, because a copy
-that 0.3 has made has that row without the additions.
+The row "additions" of the table ``meta`` has the highest number that was applied. It tells an older
+program that the archive has data which it does not know. Missing additions are found from the
+database's catalog instead, because an archive that release 0.3 has copied has that row but lacks
+the additions.
 """
 
 from dataclasses import dataclass
@@ -16,7 +18,8 @@ from sqlalchemy import Connection, text
 
 from notify.errors import StoreUnavailable
 
-# Every command checks the additions, and SQLAlchemy's inspector would make dozens of queries.
+# Lists all tables, columns and indexes in one query, as (kind, table, name). Every command checks
+# the additions, and SQLAlchemy's inspector would make dozens of queries.
 _CATALOG: Final = {
     "sqlite": """
         SELECT type, tbl_name, CASE type WHEN 'table' THEN '' ELSE name END FROM sqlite_master
@@ -37,7 +40,7 @@ _CATALOG: Final = {
         FROM t JOIN pg_index ON indrelid = t.oid JOIN pg_class i ON i.oid = indexrelid
     """,
 }
-# The words that a statement may name in braces, because the databases spell them differently.
+# The values of the placeholders, such as {serial}, for what the two databases spell differently.
 _TYPES: Final = {
     "sqlite": {"serial": "INTEGER", "key": "TEXT", "binary": "BLOB", "false": "0"},
     "postgresql": {
@@ -51,7 +54,7 @@ _TYPES: Final = {
 
 @dataclass(frozen=True, kw_only=True)
 class Addition:
-    """One statement, and the name of what it makes in ``table``."""
+    """An SQL statement that creates the column or index ``name`` in ``table``, or that table."""
 
     number: int
     table: str
@@ -157,7 +160,8 @@ ADDITIONS: Final = (
         kind="column",
         name="result",
         statement="ALTER TABLE notifications ADD COLUMN result TEXT",
-        # The records so far get their results without callbacks.
+        # Sets the cursors of ``records.results``, so that the existing records get their results
+        # without causing callbacks.
         then=(
             "DELETE FROM meta WHERE name IN ('results_followed', 'results_unfilled')",
             *(
@@ -259,7 +263,8 @@ ADDITIONS: Final = (
         kind="column",
         name="segments",
         statement="ALTER TABLE notifications ADD COLUMN segments INTEGER",
-        # None of this table's records has been counted, and earlier ones may have been purged.
+        # Resets ``records.usage``: no existing record has been counted, and earlier records may
+        # have been purged, so it must look for a gap.
         then=(
             "DELETE FROM usage_unsent",
             "DELETE FROM meta WHERE name IN ('usage_followed', 'usage_checked')",
@@ -358,7 +363,7 @@ def are_complete(connection: Connection) -> bool:
 
 
 def add_missing(connection: Connection) -> None:
-    """Makes the additions. The caller must hold the lock of ``migrate``."""
+    """Applies the additions that are missing. The caller must hold the lock of ``migrate``."""
     for addition in ADDITIONS:
         if not addition.is_made(_read_catalog(connection)):
             for statement in (addition.statement, *addition.then):
@@ -370,7 +375,10 @@ def add_missing(connection: Connection) -> None:
 
 
 def check_all_known(connection: Connection) -> None:
-    """Raises ``StoreUnavailable`` for a later release's additions, which a copy would lack."""
+    """Raises ``StoreUnavailable`` if the archive has additions that this program does not know.
+
+    A copy of the archive that this program made would lack their data.
+    """
     found, known = _highest(connection), ADDITIONS[-1].number
     if found > known:
         raise StoreUnavailable(

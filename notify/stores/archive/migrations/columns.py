@@ -1,4 +1,8 @@
-"""Column types and index options that migrations share. Like a migration, they never change."""
+"""Column types and index options that the archive's migrations share.
+
+They repeat some helpers of ``archive.schema`` on purpose: a released migration must always build
+the same tables, so these definitions never change.
+"""
 
 from typing import Any, Final
 

@@ -1,4 +1,7 @@
-"""Run by Alembic, inside the transaction that ``migrate`` was given."""
+"""Alembic's entry script. It runs the migrations on the connection that ``migrate`` passes in.
+
+They therefore run inside the caller's transaction.
+"""
 
 from alembic import context
 

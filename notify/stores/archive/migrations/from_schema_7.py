@@ -1,6 +1,9 @@
-"""Converts the archive of release 0.1, its schema 7, to schema 1 of today's numbering.
+"""Converts an archive of release 0.1 so that the ordinary migrations can upgrade it.
 
-Dead letters, labels, reveals and erasures have the same tables in both. ``schedules``,
+Release 0.1 ended with its schema 7, and 0.2 began to number schemas from 1 again. ``migrate`` calls
+this module when it finds schema 7, and gets schema 1 of today's numbering.
+
+The tables of dead letters, labels, reveals and erasures are the same in both. ``schedules``,
 ``occurrences``, ``replays`` and the tables ``care_*`` have no successor, and are kept: see
 ``notify.stores.archive.old_tables``.
 """
@@ -22,14 +25,14 @@ _SET_SOURCE: Final = sa.text(
 
 
 def convert(connection: sa.Connection) -> None:
-    """Runs in the caller's transaction."""
+    """Converts schema 7 to schema 1, in the caller's transaction."""
     with Operations.context(MigrationContext.configure(connection)):
         _convert_batches()
         _convert_firings(connection)
         _convert_replays(connection)
         _detach_single_replays()
         v1_first_release.create_erasure_keys()
-        # Without this key, no erasure could be proved any more.
+        # This key salts the hashes that prove past erasures, which are useless without it.
         of_key = "FROM care_state WHERE name = 'erasure-key'"
         op.execute(f"INSERT INTO erasure_keys SELECT 'proof', value {of_key}")
         op.execute(f"DELETE {of_key}")
@@ -51,7 +54,11 @@ def _convert_batches() -> None:
 
 
 def _convert_firings(connection: sa.Connection) -> None:
-    """The source of a schedule's batch must begin with ``schedule``, by which it is found."""
+    """Rewrites the ``source`` of the batches that schedules have started.
+
+    Its JSON must begin with the key ``schedule``, because queries find those batches by that
+    prefix.
+    """
     query = sa.text("SELECT name, source FROM batches WHERE source LIKE :start")
     for name, source in connection.execute(query, {"start": '{"kind": "schedule"%'}).all():
         old = json.loads(source)
@@ -69,13 +76,14 @@ def _convert_firings(connection: sa.Connection) -> None:
 
 
 def _convert_replays(connection: sa.Connection) -> None:
-    """A replay had a row in ``replay_runs`` beside its batch, which now holds both."""
+    """Merges each replay's row of ``replay_runs`` into the row of its batch."""
     for run in connection.execute(sa.text("SELECT * FROM replay_runs")).all():
         terms = json.loads(run.terms) | {"breaker_closed": False, "cancelled": False}
         terms["edits"] = {name: terms.pop(name) for name in ("provider", "expires_in")}
         replay = {"wanted": json.loads(run.wanted), "edits": json.loads(run.edits), "terms": terms}
         _set_source(connection, run.name, {"replay": replay}, run.content)
-    # A copy, because a renamed table would keep the names of its indexes and constraints.
+    # The table is copied, because a renamed one would keep the names of its indexes and
+    # constraints.
     op.execute("CREATE TABLE converting AS SELECT * FROM replay_letters")
     op.drop_table("replay_letters")
     op.drop_table("replay_runs")

@@ -1,6 +1,11 @@
-"""Part of schema 2: gives the dead letters of schema 1 their records.
+"""The data migration of schema 2: creates a record for each dead letter that schema 1 stored.
 
-It works on the rows of those two schemas, and not through ``records``, which follows later ones.
+Schema 1 kept only dead letters, the notifications that were given up. Schema 2 adds a record of
+every notification's outcome, with one row for each *generation* (each send under one id). Without
+this step, searches and charts would miss the existing dead letters.
+
+The module works directly on the rows of those two schemas. It must not use the package ``records``,
+which follows the newest schema.
 """
 
 import json
@@ -25,9 +30,9 @@ _STATES: Final = ("cancelled", "failed", "unknown")
 
 
 def add_records(connection: sa.Connection) -> int:
-    """Fill the empty tables of records, and return the number of the last change.
+    """Fill the empty tables of records, and return the highest change number that was used.
 
-    A record's number and the number of its change are that of its letter.
+    A record gets its letter's ``seq`` both as its own ``seq`` and as its change number.
     """
     names = ("dead_letters", "notifications", "notification_labels", "activity")
     letters, *targets = (sa.Table(name, sa.MetaData(), autoload_with=connection) for name in names)
@@ -56,8 +61,8 @@ def add_records(connection: sa.Connection) -> int:
 def _pages(connection: sa.Connection, letters: sa.Table) -> Iterator[Iterable[list[sa.Row[Any]]]]:
     """Yield pages of letters, grouped by id, oldest first within an id.
 
-    A message without an id or a channel gets no record. Nor does a conflict, whose id belongs to
-    another notification.
+    A message without an id or a channel gets no record. Nor does a conflict, which was rejected
+    because its id belongs to another notification.
     """
     columns, last = letters.c, ""
     wanted = columns.channel.in_(("sms", "email", "webhook")), columns.reason != "conflict"
@@ -111,8 +116,10 @@ def _record(letter: sa.Row[Any]) -> _Values:
 
 
 def _generations(records: Iterable[_Values]) -> list[_Values]:
-    """Return one record for each generation of an id. If the id was used again after the ledger
-    had forgotten it, only its last use counts."""
+    """Return one record for each generation of an id.
+
+    If the id was reused for a new notification after its retention, only its last use counts.
+    """
     kept: dict[int, _Values] = {}
     for record in records:
         if any(_is_later_use(other, record) for other in kept.values()):
@@ -127,6 +134,7 @@ def _generations(records: Iterable[_Values]) -> list[_Values]:
 
 
 def _is_later_use(record: _Values, other: _Values) -> bool:
+    """Whether ``record`` is of a new notification that has reused the id of ``other``."""
     accepted = min(record["created_at"], record["changed_at"])
     return bool(
         record["generation"] <= other["generation"]
@@ -143,7 +151,7 @@ def _labels(record: _Values) -> Iterator[_Values]:
 
 
 def _text(value: Any) -> str | None:
-    """Return a text that both databases can store. A foreign publisher may have sent anything."""
+    """Return a text that both databases can store. A publisher may have sent any value."""
     if not value or not isinstance(value, str):
         return None
     return value.replace("\x00", "\ufffd").encode(errors="replace").decode()[:_MAX_TEXT]

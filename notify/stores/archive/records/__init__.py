@@ -1,7 +1,10 @@
-"""The record: one row for each generation of every notification, sent and dead alike.
+"""Stores a record of what became of every notification, whether it was sent or has failed.
 
-``store`` is the entry point. ``writing`` merges results, ``search`` builds queries, and ``rows``
-converts between records and rows.
+A record has the state, the times and the failed attempts, but no content. An id has one record for
+each *generation*: the first send is generation 1, and sending it again starts the next.
+
+``store`` is the entry point. ``writing`` merges new outcomes into the stored records, ``search``
+builds queries, and ``rows`` converts between records and rows.
 """
 
 from notify.stores.archive.records.rows import STATES

@@ -1,6 +1,10 @@
-"""Counts and lists a broadcast's runs by their stored results, from one index.
+"""Counts and lists the people whom a broadcast has reached or missed, for its status pages.
 
-Functions raise ``StoreUnavailable``.
+A broadcast sends one workflow to many people, and each person gets a *run* of it. A run's record in
+the archive stores its *result*, such as reached or missed, and the cause. One index has these
+results by broadcast, so a query reads only its own broadcast's runs.
+
+``id`` is always the broadcast's id. Functions raise ``StoreUnavailable``.
 """
 
 from collections import Counter
@@ -23,7 +27,7 @@ _RECORDS: Final = NOTIFICATIONS.c
 
 
 def count_results(archive: Database, id: str) -> Counter[Result]:
-    """Counts the runs that have a stored result."""
+    """Counts the broadcast's runs by result. Runs without a stored result are left out."""
     # SQLite counts five ranges in half the time that it takes to group one.
     counts = (select(func.count()).where(_has(id, each)).scalar_subquery() for each in Result)
     with archive.reading() as connection:
@@ -31,7 +35,7 @@ def count_results(archive: Database, id: str) -> Counter[Result]:
 
 
 def count_causes(archive: Database, id: str, result: Result) -> Counter[str]:
-    """Counts the runs with one result by its cause, which is "" if there is none."""
+    """Counts the runs that have this result, by cause. "" stands for no cause."""
     query = select(_RECORDS.result_cause, func.count()).where(_has(id, result))
     with archive.reading() as connection:
         rows = connection.execute(query.group_by(_RECORDS.result_cause))
@@ -39,8 +43,13 @@ def count_causes(archive: Database, id: str, result: Result) -> Counter[str]:
 
 
 def count_deferred(archive: Database, id: str, *, after: int, before: datetime) -> int:
-    """Counts the runs ``after`` a page that were queued ``before``, and wait without a message."""
-    # As expressions, the state and the time fit no index that spans all broadcasts.
+    """Counts the pending runs that are waiting and have produced no message yet.
+
+    Only runs that were created before the time ``before`` count, and only those that follow the
+    cursor ``after`` from ``runs_with_result``.
+    """
+    # The state and the time are wrapped in expressions, so that the planner cannot use an index on
+    # them, which would span all broadcasts.
     query = select(func.count()).where(
         _has(id, Result.PENDING),
         _RECORDS.seq > after,
@@ -61,7 +70,10 @@ def runs_with_result(
     after: int = 0,
     limit: int,
 ) -> Page[NotificationRecord, int]:
-    """Returns a page of runs in the order in which they were recorded, and the next ``after``."""
+    """Returns a page of the runs with this result, in the order in which they were recorded.
+
+    The page also has the value of ``after`` for the next page, or None if it is the last.
+    """
     query = select(NOTIFICATIONS).where(_has(id, result), _RECORDS.seq > after)
     if cause is not None:
         query = query.where(func.coalesce(_RECORDS.result_cause, "") == clean(cause))

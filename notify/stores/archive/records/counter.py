@@ -1,9 +1,13 @@
-"""Keeps the cursors of ``changed_after`` valid when the archive is restored from a backup.
+"""Keeps clients' polling cursors valid when the archive is restored from a backup.
 
-The archiver copies the counter of changes to a *checkpoint*, first in the archive and then in
-Redis. An archive whose checkpoint is below Redis's was restored, and the numbers above it may have
-been used before. The checkpoint then stays where it is until ``advance_counter`` has finished.
-Functions raise ``StoreUnavailable``.
+Every change to a notification's record gets a number from a counter, and clients poll for the
+changes after the last number that they have seen (``changed_after``). A restored archive has an
+older counter. It would use numbers again, and the clients would miss those changes.
+
+To detect that, the archiver process copies the counter to a *checkpoint*, first in the archive and
+then in Redis. An archive whose checkpoint is below Redis's was restored. Its checkpoint then stays
+where it is until ``notify recover`` has run ``advance_counter``. Functions raise
+``StoreUnavailable``.
 """
 
 import time
@@ -22,12 +26,15 @@ from notify.stores.archive.records.writing import lock_records
 from notify.stores.archive.schema import META, NOTIFICATIONS
 
 _PAGE: Final = 1000
-# No archive uses numbers this fast, so the clock gives one above all that a lost archive has used.
+# No archive uses numbers this fast. So the current time in seconds, multiplied by this, is above
+# every number that the archive had used before it was restored.
 _NUMBERS_PER_SECOND: Final = 10_000_000
 _OTHER_ROW: Final = META.alias("counter")
 _COUNTER: Final = (
     select(_OTHER_ROW.c.value).where(_OTHER_ROW.c.name == LAST_RECORD).scalar_subquery()
 )
+# Sets the archive's checkpoint to the counter and returns it, unless the checkpoint is below
+# Redis's, which is the parameter "known".
 _FOLLOW_COUNTER: Final = (
     update(META)
     .where(META.c.name == CHECKPOINT, META.c.value.between(bindparam("known"), _COUNTER))
@@ -41,7 +48,11 @@ def read_checkpoint(connection: Connection) -> int:
 
 
 def move_checkpoint(archive: Database, known: int) -> int:
-    """Takes Redis's checkpoint, and returns the one that Redis should have."""
+    """Moves the archive's checkpoint up to the counter, and returns the value for Redis.
+
+    ``known`` is Redis's checkpoint. If the archive's is lower, the archive was restored: nothing
+    changes, and ``known`` is returned.
+    """
     meta = read_meta(archive)
     checkpoint, counter = meta.get(CHECKPOINT, 0), meta[LAST_RECORD]
     if checkpoint < known:
@@ -61,8 +72,12 @@ def move_checkpoint_within(connection: Connection, known: int) -> int | None:
 
 
 def advance_counter(archive: Database, known: int, since: datetime | None) -> Iterator[int]:
-    """Moves the counter past every cursor, and gives new numbers to the changes that followed the
-    checkpoint or the time ``since``. Yields how many each page had."""
+    """Moves a restored archive's counter past every cursor that a client may have.
+
+    The records that changed after the checkpoint, or since the time ``since``, get new numbers, so
+    that clients see them. ``known`` is Redis's checkpoint. Yields the number of renumbered records
+    after each page.
+    """
     columns = NOTIFICATIONS.c
     with archive.reading() as connection:
         after = read_checkpoint(connection)
@@ -89,5 +104,7 @@ def advance_counter(archive: Database, known: int, since: datetime | None) -> It
 
 
 def _raise_checkpoint(archive: Database, number: int) -> None:
-    ensure_identity(archive)  # Afterwards it would pass for one that 0.5 has stored.
+    # The identity comes first: an archive with a checkpoint but no identity would be taken for one
+    # that release 0.5 has written.
+    ensure_identity(archive)
     raise_meta(archive, {CHECKPOINT: number})

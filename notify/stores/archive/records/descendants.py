@@ -1,7 +1,17 @@
-"""Counts and finds the descendants of a broadcast or an event, also through digests.
+"""Counts and finds in the archive the notifications that a broadcast or an event has caused.
 
-Every query starts from one range of an index, and reaches the rest by key. Its cost so grows with
-the family, and not with the archive. Functions raise ``StoreUnavailable``.
+One request can become a *family* of notifications. A broadcast starts a *run* of a workflow for
+each person, and each run sends messages; an event causes webhook deliveries. These *descendants*
+have a label with the id of the broadcast or event, which is the parameter ``id`` here. Status
+lookups use this module to summarize a family, and to list its failures.
+
+Two cases complicate the queries. A run may be an *item* of a *digest*, which combines several runs
+and sends the messages for them, so those are reached through the item's *link* to its digest. And a
+descendant's id may be *taken* by an unrelated notification. It then has no record, only a dead
+letter with the reason ``conflict``.
+
+Every query starts from one range of an index, and reaches the rest by key, so its cost grows with
+the family and not with the archive. Functions raise ``StoreUnavailable``.
 """
 
 from collections import Counter
@@ -49,16 +59,18 @@ from notify.stores.archive.schema import (
 )
 
 StateCounts = Counter[tuple[str, str | None]]
-"""Numbers by channel and state. The state is None if the latest generation has no record."""
+"""Counts by channel and state. The state is None for a replay that has no record yet."""
 
 _RECORDS: Final = NOTIFICATIONS.c
 _INDEX: Final = NOTIFICATION_LABELS.c
 _LETTERS: Final = DEAD_LETTERS.c
-# Written like this, they fit none of the indexes that span all families.
+# These columns are wrapped in expressions, so that the planner cannot use an index on them, which
+# would span all families.
 _LATEST: Final = func.coalesce(_RECORDS.latest, false())
 _STATE: Final = _RECORDS.state + ""
 _IS_CONFLICT: Final = _LETTERS.reason + "" == str(Reason.CONFLICT)
-# For a large family, PostgreSQL would rather read whole tables.
+# Makes PostgreSQL join by index, in the written order. For a large family it would otherwise read
+# whole tables.
 _BY_KEY_ONLY: Final = """
 SELECT set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true),
        set_config('enable_seqscan', 'off', true), set_config('join_collapse_limit', '1', true)
@@ -66,7 +78,10 @@ SELECT set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin'
 
 
 def count_descendants(archive: Database, id: str) -> StateCounts:
-    """Counts all but the digests. One whose id was taken has no record, and counts as failed."""
+    """Counts the descendants by channel and state, including the messages of digests.
+
+    The digests themselves are not counted. A descendant whose id was taken counts as failed.
+    """
     with _reading(archive) as connection:
         counts = _count_labelled(connection, id)
         if _has_digests(connection, id):
@@ -98,9 +113,11 @@ def _may_have_conflicts(connection: Connection, id: str) -> bool:
 
 
 def _may_have_letter(connection: Connection, id: str, column: str, value: str) -> bool:
-    """Whether any letter with this value is from the time in which the family's letters arose.
+    """A quick check whether the family could have a dead letter with this value in ``column``.
 
-    Replays and conflicts are rare, so these three lookups mostly spare reading all its letters.
+    It looks for any such letter between the times of the family's first and last letter. Replays
+    and conflicts are rare, so these three index lookups usually save reading all the family's
+    letters.
     """
     parameters = {"id": clean(id), "value": str(value)}
     return connection.scalar(_first_letter_with(column), parameters) is not None
@@ -117,7 +134,10 @@ def _first_letter_with(column: str) -> Select[Any]:
 
 
 def _count_labelled(connection: Connection, id: str) -> StateCounts:
-    """Counts each state and channel as a range of the index, which is much faster than grouping."""
+    """Counts the descendants outside digests.
+
+    Each state and channel is counted as a range of the index, which is much faster than grouping.
+    """
     rows = connection.execute(
         _count_ranges(), {"id": clean(id), "label": label_key(BROADCAST_LABEL, id)}
     )
@@ -157,7 +177,7 @@ def _count_ranges() -> Select[Any]:
 
 
 def count_taken(archive: Database, id: str) -> Counter[str]:
-    """Counts by channel the descendants whose ids unrelated notifications have."""
+    """Counts by channel the descendants whose ids were taken by unrelated notifications."""
     with _reading(archive) as connection:
         if not _may_have_conflicts(connection, id):
             return Counter()
@@ -167,7 +187,7 @@ def count_taken(archive: Database, id: str) -> Counter[str]:
 
 
 def count_digests(archive: Database, id: str) -> Counter[str | None]:
-    """Counts by state the digests that have one of a broadcast's runs."""
+    """Counts by state the digests that contain one of the broadcast's runs."""
     links = _links(id)
     state = select(_RECORDS.state).where(_RECORDS.id == links.c.digest, _LATEST).scalar_subquery()
     states = select(state.label("state")).select_from(links).subquery().c.state
@@ -177,7 +197,10 @@ def count_digests(archive: Database, id: str) -> Counter[str | None]:
 
 
 def descendant_ids(archive: Database, id: str) -> list[str]:
-    """Returns the ids outside digests, also those that were taken. For a small family."""
+    """Returns the ids of the descendants outside digests, including ids that were taken.
+
+    The result has no limit, so use this only for a small family.
+    """
     recorded = _labelled(id).join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq)
     queries = recorded.add_columns(_RECORDS.id), _conflicts(id, _LETTERS.id)
     with _reading(archive) as connection:
@@ -189,7 +212,7 @@ def open_failures(
 ) -> list[NotificationRecord]:
     """Returns descendants that have failed unintentionally, and whose dead letter is not closed.
 
-    Of a family that was cancelled, these are only the ones that were replayed afterwards.
+    If the family was cancelled at ``cancelled_at``, only those that were replayed afterwards count.
     """
     reason, states = func.coalesce(_RECORDS.reason, ""), (*FAILED_STATES, State.SKIPPED)
     is_open = (
@@ -204,12 +227,16 @@ def open_failures(
 
 
 def _in_states(id: str, states: Collection[State]) -> list[Select[Any]]:
-    """The records outside digests, those of the digests, and those of the digests' messages."""
+    """Returns three queries for the family's records in these states.
+
+    They select the descendants outside digests, the digests, and the digests' messages.
+    """
     own, of_digests = (
         each.join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq).where(state.in_(states))
         for each, state in (
             (_labelled(id), _INDEX.state),
-            # If PostgreSQL knew how rare failures are, it would start from all of them.
+            # The expression hides the state from PostgreSQL. If it knew how rare failures are, it
+            # would start from the failures of all families.
             (_digests_messages(id), _INDEX.state + ""),
         )
     )
@@ -219,9 +246,11 @@ def _in_states(id: str, states: Collection[State]) -> list[Select[Any]]:
 def open_concerns(
     archive: Database, id: str, keep_sent: float, *, limit: int
 ) -> tuple[list[NotificationRecord], bool]:
-    """Returns the ``Judgment.concerns`` of a broadcast's runs whose dead letters are not closed.
+    """Returns the failures that need attention in a broadcast's runs, and a flag.
 
-    Also returns whether records that 0.5 or earlier has stored still lack their results.
+    Those are the records that each run's ``Judgment.concerns`` names, unless their dead letters are
+    closed. The flag is true if runs that release 0.5 or earlier has stored still lack their
+    results, so that the list may be incomplete. ``keep_sent`` is the records' retention in seconds.
     """
     runs = NOTIFICATIONS.alias("runs")
     named = runs.c.result_concerns
@@ -264,7 +293,7 @@ def _first_records(
 
 
 def open_conflicts(archive: Database, id: str, *, limit: int) -> list[DeadLetter]:
-    """Like ``open_failures``, for the descendants whose ids were taken."""
+    """Returns the open dead letters of the descendants whose ids were taken."""
     with _reading(archive) as connection:
         if not _may_have_conflicts(connection, id):
             return []
@@ -274,7 +303,7 @@ def open_conflicts(archive: Database, id: str, *, limit: int) -> list[DeadLetter
 
 
 def erased_since(archive: Database, time: datetime) -> bool:
-    """Whether anybody has been erased since then, which deletes their records."""
+    """Whether any person was erased since then. If so, some of a family's records may be gone."""
     with archive.reading() as connection:
         last = connection.scalar(select(ERASURES.c.at).order_by(ERASURES.c.seq.desc()).limit(1))
     return last is not None and last >= micros(time)
@@ -289,7 +318,10 @@ def _reading(archive: Database) -> Iterator[Connection]:
 
 
 def _labelled(id: str) -> Select[Any]:
-    """The index's entries of the descendants outside digests. The parent has their label too."""
+    """Selects the label index's entries for the descendants outside digests.
+
+    The broadcast or event itself has the same label, and is excluded.
+    """
     parent = NOTIFICATIONS.alias().c
     is_other = _INDEX.seq.not_in(select(parent.seq).where(parent.id == clean(id)))
     entries = select().select_from(NOTIFICATION_LABELS)
@@ -301,14 +333,14 @@ def _links(id: str) -> Any:
 
 
 def _carrying_digests(id: str) -> Select[Any]:
-    """The records of the digests that have kept the broadcast's item to their end."""
+    """Selects the digests that have sent no message without the broadcast's item."""
     links = _links(id)
     digests = select().select_from(links).join(NOTIFICATIONS, _RECORDS.id == links.c.digest)
     return digests.where(_LATEST, links.c.digest_missed == "")
 
 
 def _digests_messages(id: str) -> Select[Any]:
-    """The index's entries of the digests' messages that were rendered with the broadcast's item."""
+    """Selects the label index's entries for the digests' messages with the broadcast's item."""
     links = _links(id)
     entries = select().select_from(links)
     entries = entries.join(NOTIFICATION_LABELS, _INDEX.label == links.c.digest_label)
@@ -325,7 +357,7 @@ def _letter_state() -> ColumnElement[str]:
 
 
 def _conflicts(id: str, *columns: Any) -> Select[Any]:
-    """Selects from the dead letters of the descendants whose ids unrelated notifications have."""
+    """Selects these columns from the dead letters of the descendants whose ids were taken."""
     links = _links(id)
     own = select(*columns).select_from(LABELS)
     own = own.where(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id))
@@ -338,7 +370,8 @@ def _conflicts(id: str, *columns: Any) -> Select[Any]:
         (own, label_key(BROADCAST_LABEL, id)),
         (of_digests.join(LABELS, named), links.c.digest_label),
     ):
-        # If the id's record is of this family, the letter is only a differing copy.
+        # If the id's record belongs to this family, the id was not taken: the letter is only a
+        # duplicate with different content.
         related = select(func.count()).select_from(NOTIFICATIONS)
         related = related.join(NOTIFICATION_LABELS, _INDEX.seq == _RECORDS.seq)
         related = related.where(_RECORDS.id == _LETTERS.id, _INDEX.label + 0 == label)

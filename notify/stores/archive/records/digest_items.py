@@ -1,10 +1,13 @@
-"""The link between a digest and its items, with lookups in both directions.
+"""Stores which digest each workflow run was collected into, with lookups in both directions.
 
-The link is a few columns of the item's record, so it is purged, erased and copied with that record.
-They are derived from the histories of the item and the digest, whichever is written last. 0.4 and
-earlier left them empty, and the package ``upgrade`` fills them.
+A *run* is one workflow sent to one person. A *digest* collects several runs, its *items*, and sends
+their messages combined. Status lookups, cancellations and withdrawals need to get from an item to
+its digest and back.
 
-Functions raise ``StoreUnavailable``.
+The *link* is a few columns of the item's record in the archive, so it is purged, erased and copied
+with that record. The columns are derived from the event histories of the item and the digest, and
+are updated when either is written. Release 0.4 and earlier left them empty, and the package
+``upgrade`` fills them. Functions raise ``StoreUnavailable``.
 """
 
 from collections import defaultdict
@@ -36,18 +39,18 @@ _PAGE: Final = 1000
 
 
 def items_of(archive: Database, digest: str, limit: int | None = None) -> list[NotificationRecord]:
-    """Returns a digest's items, newest first. Those that were taken out of it are cancelled."""
+    """Returns a digest's items, newest first. Items that were taken out of it are ``cancelled``."""
     query = select(NOTIFICATIONS).where(_RECORDS.digest == clean(digest))
     query = query.order_by(_RECORDS.created_at.desc()).limit(limit)
     with archive.reading() as connection:
-        # In this order, one that is linked meanwhile is not missed.
+        # Unlinked items are read first, so that an item that gets its link meanwhile is not missed.
         found = {each.id: each for each in _unlinked_items(connection, digest)}
         found |= {row.id: record_from_row(row) for row in connection.execute(query)}
     return sorted(found.values(), key=lambda each: each.created_at, reverse=True)[:limit]
 
 
 def _unlinked_items(connection: Connection, digest: str) -> list[NotificationRecord]:
-    """Returns the digest's items that have no link yet, from its person's runs."""
+    """Returns the digest's items that have no link yet, by searching the runs of its person."""
     if connection.execute(select_unlinked(1)).first() is None:
         return []
     person = connection.scalar(select(_RECORDS.recipient_key).where(_RECORDS.id == clean(digest)))
@@ -66,15 +69,16 @@ def digests_of(archive: Database, items: Collection[str]) -> dict[str, str]:
 def digests_of_broadcast(
     archive: Database, id: str, *, after: str = "", limit: int = _PAGE
 ) -> list[str]:
-    """Like ``digests_of``, for a broadcast's runs: one page, in the order of the digests' ids."""
+    """Returns a sorted page of the ids of the digests that have one of a broadcast's runs."""
     query = select(_RECORDS.digest).where(_is_of_broadcast(id), _RECORDS.digest > after)
     with archive.reading() as connection:
         return [*connection.scalars(query.order_by(_RECORDS.digest).limit(limit))]
 
 
 def select_links(broadcast: str) -> Select[Any]:
-    """Selects the links of a broadcast's items from an index. No two of them share a digest."""
-    # As expressions they fit no index, so that a join has to begin with the links.
+    """Selects the links of a broadcast's items from an index. Each has a different digest."""
+    # The columns are wrapped in expressions that no index fits, so a join must begin with the
+    # links.
     columns = (
         func.coalesce(_RECORDS.digest, "").label("digest"),
         (_RECORDS.digest_label + 0).label("digest_label"),
@@ -88,10 +92,10 @@ def _is_of_broadcast(id: str) -> ColumnElement[bool]:
 
 
 def has_no_needed_link() -> ColumnElement[bool]:
-    """Returns the condition that a record has no link to a digest that is still needed.
+    """Returns the condition that a record can be purged without losing a link that is needed.
 
-    False for an item whose digest has a dead letter or an inbox item. Cancelling and withdrawing
-    find those through the link.
+    It is false for an item whose digest still has a dead letter or an inbox item, because
+    cancelling or withdrawing the item finds those through the link.
     """
     digest, letter = _RECORDS.digest, DEAD_LETTERS.c.id
     own, of_messages, in_inbox = (
@@ -106,7 +110,11 @@ def has_no_needed_link() -> ColumnElement[bool]:
 
 
 def link_written(connection: Connection, records: Iterable[NotificationRecord]) -> None:
-    """Updates the links that these records bear on. The caller has locked and written them."""
+    """Updates the links that these records affect. The caller has locked and written the records.
+
+    Raises ``NeedsAllPartitions`` if the transaction has locked only some ids, and a digest has
+    dropped or moved items.
+    """
     ids = set[str]()
     for record in records:
         if record.kind is Kind.RUN and joined_digest(record.id, record.attempts):
@@ -129,7 +137,7 @@ def link_items(connection: Connection, query: Select[Any]) -> None:
     items = {row.seq: record_from_row(row) for row in connection.execute(query) if row.latest}
     digests = {seq: joined_digest(item.id, item.attempts) or "" for seq, item in items.items()}
     rows = []
-    while digests:  # Each further round follows a split.
+    while digests:  # Another round follows the items that moved to a split-off digest.
         digests = {seq: clean(id, MAX_TEXT) for seq, id in digests.items()}
         histories, parts = _histories(connection, {*digests.values()}), {}
         for seq, id in digests.items():
@@ -152,6 +160,7 @@ def _histories(connection: Connection, ids: Collection[str]) -> dict[str, list[d
 def _columns(
     item: NotificationRecord, digest: str, history: Sequence[dict[str, Any]]
 ) -> dict[str, Any]:
+    """Returns an item's link columns, which ``schema`` explains. ``history`` is the digest's."""
     broadcast = digest and InternalLabels(item.labels).origin
     missed = {*map(message_channel, messages_without(item.id, history))}
     return {

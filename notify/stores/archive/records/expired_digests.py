@@ -1,4 +1,10 @@
-"""Fails the items of a digest that has expired. Only the archive still knows which those were."""
+"""Marks the items of a digest as failed if the digest has expired without being sent.
+
+A digest collects several workflow runs for one person, its *items*, and sends them combined later.
+If Redis has dropped the items by then, the digest ends as expired, and only the archive still knows
+which items it had. ``writing`` calls this whenever it saves records, so that those items do not go
+on looking as if they were handled.
+"""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -22,14 +28,18 @@ _MAY_ARRIVE: Final = (State.WAITING, State.SENT, State.DELIVERED, State.UNKNOWN)
 
 
 def lacks_its_items(record: NotificationRecord) -> bool:
-    """Whether the notification has ended because Redis no longer had a digest's items."""
+    """Whether the notification has ended because a digest's items had expired in Redis."""
     return record.reason == Reason.EXPIRED and record.code == Guard.DIGEST_ITEMS
 
 
 def unsent_items(
     connection: Connection, written: Iterable[NotificationRecord]
 ) -> list[NotificationRecord]:
-    """Returns the failed records that follow from these. A digest may come before its items."""
+    """Returns the records to save, as failed, for the items of expired digests.
+
+    ``written`` are the records that were just saved. Both digests and items among them are
+    examined, because either may be archived first.
+    """
     ids = set[str]()
     for each in written:
         if lacks_its_items(each) and each.kind is Kind.DIGEST:
@@ -49,6 +59,7 @@ def unsent_items(
 def _failed_items(
     connection: Connection, digest: NotificationRecord
 ) -> Iterator[NotificationRecord]:
+    """Yields the digest's items as failed, unless a message of the digest may have gone out."""
     messages = select(_RECORDS.state).where(_RECORDS.id.between(f"{digest.id}:", f"{digest.id};"))
     if any(state in _MAY_ARRIVE for state in connection.scalars(messages).all()):
         return

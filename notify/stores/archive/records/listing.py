@@ -1,12 +1,14 @@
-"""Chooses the index ranges that a list of records reads.
+"""Builds the queries that list notification records newest first, without scanning the table.
 
-Each index for lists is in the order of one value (such as a template), state, channel and time. A
-list reads the newest entries of each state and channel and merges them, so a rare combination is
-found as quickly as a common one.
+``search`` calls this for filters such as a state, a template or a label. Each index for lists is
+sorted by one such value, then by state, channel and time. A list reads the newest entries of each
+pair of state and channel and merges them, so a rare combination is found as quickly as a common
+one.
 
-With several filters, one index is read and the other filters are checked row by row. Two common
-values that no record has together would read that index to its end, so such a search can be
-bounded: it then stops at a horizon, from which the next page continues.
+With several filters, one index is read and the other filters are checked row by row. If two values
+are both common but never occur together, that would read the whole index. So a search can be
+*bounded*: it stops after a fixed number of entries, at a position called the *horizon*, from which
+the next page continues.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -33,9 +35,9 @@ from notify.core.lifecycle.status import SENT_STATES
 from notify.stores.archive.schema import NOTIFICATION_LABELS, NOTIFICATIONS
 
 ListPosition = tuple[int, int]
-"""A record's ``created_at`` and ``seq``. Lists are in descending order of it."""
+"""A record's place in a list: its ``created_at`` and ``seq``. Lists are in descending order."""
 Criterion = tuple[str, Any]
-"""An indexed column, "label" or "clicked", and the value that it must have."""
+"""A filter: the name of an indexed column (or "label" or "clicked"), and the required value."""
 
 EXAMINED: Final = 3000
 """How many entries of one state and channel a bounded search checks for one page."""
@@ -45,7 +47,11 @@ _INTERNAL: Final = (_CALLBACKS, HEARTBEAT_ID.removesuffix(":"))
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Listing:
-    """What a list selects. ``after`` and ``before`` are exclusive bounds."""
+    """The filters of a list.
+
+    ``after`` and ``before`` are exclusive bounds. ``hide_internal`` leaves out the notifications
+    that Notify itself creates: status callbacks and heartbeats.
+    """
 
     states: Collection[str]
     results: Collection[str]
@@ -58,7 +64,10 @@ class Listing:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Range:
-    """The records of one state and channel that match all ``criteria``. The first has the index."""
+    """The records of one state and channel that match all ``criteria``.
+
+    The index of the first criterion is read, and the others are checked row by row.
+    """
 
     state: str
     channel: str
@@ -88,13 +97,14 @@ class _Range:
         query, columns = self.entries(listing), NOTIFICATIONS.c
         checks = [*self._checks()]
         if checks and self.criteria and self.criteria[0][0] == "label":
-            # Unlike a join, this leaves the database no other index to begin with.
+            # A subquery forces the database to begin with the label index. A join would not.
             record = select(columns.seq).where(columns.seq == NOTIFICATION_LABELS.c.seq, *checks)
             return query.where(record.scalar_subquery().is_not(None))
         return query.where(*checks)
 
     @property
     def may_skip_callbacks(self) -> bool:
+        """Whether the range may have many callbacks, which must be read only to be left out."""
         return self.hide_internal and self.channel == "webhook"
 
     def _checks(self) -> Iterator[ColumnElement[bool]]:
@@ -113,7 +123,10 @@ class _Range:
 
 
 def was_clicked(wanted: bool, *, by_index: bool = True) -> ColumnElement[bool]:
-    """Returns the condition that a record has a click, or that it has none."""
+    """Returns the condition that a link in the message was clicked, or that none was.
+
+    Without ``by_index``, it is written so that the planner cannot use the index of clicks.
+    """
     at = NOTIFICATIONS.c.clicked_at if by_index else NOTIFICATIONS.c.clicked_at + 0
     return at.is_not(None) if wanted else at.is_(None)
 
@@ -146,7 +159,8 @@ def _ranges(connection: Connection, listing: Listing) -> Iterator[_Range]:
             for result in listing.results:
                 yield replace(whole, criteria=[("result", str(result)), *listing.criteria])
         elif hide and channel == "webhook" and state in SENT_STATES and not listing.criteria:
-            # Callbacks can outnumber other webhooks by far. Each has a provider of its own.
+            # Callbacks can outnumber other webhooks by far. They have providers of their own, so
+            # reading only the other providers' ranges skips them.
             providers = _providers(connection) if providers is None else providers
             for name in providers:
                 yield replace(whole, criteria=[("provider", name)])
@@ -187,9 +201,10 @@ def _providers(connection: Connection) -> list[str]:
 def _by_sparsest_index(
     connection: Connection, whole: _Range, listing: Listing
 ) -> tuple[_Range, ListPosition | None]:
-    """Puts the criterion first whose index reaches furthest back with ``EXAMINED`` entries.
+    """Reorders the criteria so that the one with the fewest recent entries drives the search.
 
-    Also returns the position of the last of these entries, or None if the index has fewer.
+    That is the one whose index reaches furthest back in time with ``EXAMINED`` entries. Also
+    returns the position of the last of these entries, or None if the index has fewer.
     """
     reaches = []
     for first in range(max(1, len(whole.criteria))):

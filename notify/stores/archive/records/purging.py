@@ -1,9 +1,13 @@
-"""Deletes expired records, a page at a time, beside the archive's other writers.
+"""Deletes the notification records whose retention has ended, while others keep writing.
 
-A page takes one transaction for each writer. On PostgreSQL, a large backlog is divided into shares,
-by ``seq`` modulo the number of writers. A purge leases a share for each page, so simultaneous
-purges do not repeat each other's work, and one that runs alone takes all shares. If a purge dies,
-its share may wait for the next one. Functions raise ``StoreUnavailable``.
+The archiver process runs this regularly. It deletes a page of records at a time in short
+transactions; ``RecordStore.purge`` says which old records are kept.
+
+On PostgreSQL, several archivers (``writers``) may purge at once. A large backlog is then divided
+into *shares*, by ``seq`` modulo the number of writers, and each page takes about one transaction
+for each writer. A purge leases a share for each page, so simultaneous purges do not repeat each
+other's work, and a purge that runs alone works through all shares. If a purge dies, its share may
+have to wait for the next purge. Functions raise ``StoreUnavailable``.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -27,13 +31,14 @@ from notify.stores.archive.records.turns import write_in_turns
 from notify.stores.archive.records.writing import delete_records
 from notify.stores.archive.schema import DEAD_LETTERS, NOTIFICATIONS
 
-# A purge takes turns with the archiver, so its batch must be larger than the archiver's largest.
+# The purge alternates with the archiver's inserts. To keep up, it must delete more records at once
+# than the archiver's largest batch adds.
 PURGE_BATCH: Final = 5000
-# How much longer an item is kept while it waits for its digest.
+# How much longer a workflow run is kept while it waits to be sent in a digest (a combined message).
 _PENDING_ITEMS: Final = timedelta(days=31)
 _LEASE: Final = timedelta(minutes=2)
 _RECORDS: Final = NOTIFICATIONS.c
-# The index of the lists begins with the state and the channel, so each pair is purged separately.
+# The index that finds old records begins with state and channel, so each pair is purged separately.
 _OLD: Final = (
     select(_RECORDS.created_at, _RECORDS.id)
     .where(
@@ -51,7 +56,10 @@ _BACKLOG: Final = select(func.min(_OLDEST.c.created_at), func.count())
 def purge_records(
     archive: Database, before: datetime, stop: Callable[[], bool], writers: int
 ) -> int:
-    """Does the work of ``RecordStore.purge``."""
+    """Deletes the records that last changed before this time, and returns their number.
+
+    Old sums for charts are deleted too. The purge ends early if ``stop`` returns true after a page.
+    """
     with archive.writing() as connection:
         purge_sums(connection, before)
     writers, deleted = writers if archive.dialect == "postgresql" else 1, 0
@@ -64,6 +72,7 @@ def purge_records(
 
 
 def _expired(before: datetime) -> Select[Any]:
+    """Selects the old records, except those that a dead letter or a digest still needs."""
     return _OLD.where(
         _RECORDS.changed_at < micros(before),
         select(func.count()).where(DEAD_LETTERS.c.id == _RECORDS.id).scalar_subquery() == 0,
@@ -77,9 +86,10 @@ def _expired(before: datetime) -> Select[Any]:
 def _delete_pages(
     archive: Database, state: str, channel: str, before: datetime, writers: int
 ) -> Iterator[int]:
-    """Yields how many records each page has deleted, while it holds no lease.
+    """Deletes the old records of one state and channel, and yields the count of each page.
 
-    It ends when every share is empty, or is leased to another purge, which then finishes it.
+    No lease is held during a yield. It ends when every share is empty, or is leased to another
+    purge, which then finishes that share.
     """
     pair = {"state": state, "channel": channel, "before": micros(before)}
     size = PURGE_BATCH * writers
@@ -91,7 +101,8 @@ def _delete_pages(
     leases = {f"purge {state} {channel} {each}": each for each in range(shares)}
     expired, positions = _expired(before).params(pair).limit(size), dict.fromkeys(leases, oldest)
     while positions:
-        # The shares have the same disk blocks, so they advance together while those are cached.
+        # The share that is furthest behind comes first. The shares' rows lie in the same disk
+        # blocks, so they should advance together while those blocks are cached.
         names = sorted(positions, key=positions.__getitem__)
         with leasing(archive, names, _LEASE) if shares > 1 else nullcontext(*leases) as name:
             if name is None:
@@ -113,6 +124,7 @@ def _read_page(archive: Database, page: Select[Any]) -> Sequence[Any]:
 
 
 def _delete_unchanged(archive: Database, ids: Sequence[str], before: datetime, writers: int) -> int:
+    """Deletes the records of these ids, except any that have changed since ``before``."""
     unchanged = _RECORDS.changed_at < micros(before)
     if writers == 1:
         with archive.writing() as connection:

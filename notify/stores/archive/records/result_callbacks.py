@@ -1,4 +1,9 @@
-"""Fills the outbox of the callbacks that report whether a run has reached its person."""
+"""Stores the callbacks that tell an application whether a workflow has reached its person.
+
+A *run* is one workflow sent to one person, and its *result* is a value such as reached or missed.
+When ``results`` stores a new result on a run's record, the same transaction adds the webhook to an
+outbox table here. The archiver process publishes it later.
+"""
 
 from collections.abc import Collection
 from contextlib import suppress
@@ -23,7 +28,10 @@ _RECORDS: Final = NOTIFICATIONS.c
 def insert_result_callbacks(
     connection: Connection, seqs: Collection[int], subscriptions: Subscriptions
 ) -> None:
-    """Stores the webhooks for these records, whose results this transaction has just changed."""
+    """Stores the webhooks for the records with these ``seq``s, whose results have just changed.
+
+    A result that was the last one reported for its run is not reported again.
+    """
     if not seqs:
         return
     own = among(connection, _RECORDS.seq, seqs), _RECORDS.callback.is_not(None)
@@ -36,7 +44,8 @@ def insert_result_callbacks(
     }
     if not runs:
         return
-    # A record has lost its result if 0.5 or earlier has stored it again.
+    # The outbox shows what was reported before. The record cannot: it loses its result if release
+    # 0.5 or earlier writes it again.
     query = select(*_OUTBOX["id", "generation", "state", "at"]).order_by(_OUTBOX.seq)
     query = query.where(among(connection, _OUTBOX.id, [each.id for each in runs.values()]))
     reported = {(row.id, row.generation): row for row in connection.execute(query)}
@@ -45,11 +54,12 @@ def insert_result_callbacks(
     for change, run in runs.items():
         last = reported.get((run.id, run.generation))
         if last is None or last.state != run.result or last.at < micros(run.created_at):
-            # The sequence is a time. After a restore, the numbers of the changes first repeat, and
-            # then exceed the integers that JavaScript can tell apart.
+            # The webhook's ``sequence``, which orders a run's callbacks, is a time and not the
+            # change's number. After a restore those numbers first repeat, and then exceed the
+            # integers that JavaScript can represent exactly.
             sequence = max(micros(now), previous.get(run.id, 0) + 1)
             at = instant(sequence)
-            with suppress(InvalidNotification):  # an invalid run may hold what no webhook can
+            with suppress(InvalidNotification):  # an invalid run may give an invalid webhook
                 webhook = result_callback_for(run, sequence, at)
                 rows.append(outbox_row(run, str(run.result), at, webhook) | {"seq": change})
     insert_rows(connection, RESULT_CALLBACKS, rows)

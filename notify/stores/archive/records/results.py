@@ -1,11 +1,17 @@
-"""Keeps the result on each run's record up to date.
+"""Works out and stores whether each workflow run has reached its person.
 
-It follows the numbers of the changes, so it does not matter which release or process has written a
-record. A new result is a change too, so that ``changed_after`` lists it. The records that 0.5 or
-earlier has stored get their results afterwards, newest first, and that is no change.
+A *run* is one workflow sent to one person. Its *result*, such as reached or missed, depends on the
+records of its messages, so the run is *judged* again whenever one of those changes. The archiver
+process does that in the background.
 
-Runs are judged outside the lock. Whatever is written meanwhile has a later number, and is judged in
-the next round. Functions raise ``StoreUnavailable``.
+Every change to a record has a number, and this job follows the numbers with a cursor, so it does
+not matter which release or process has written a record. Storing a new result is a numbered change
+too, so that clients who poll with ``changed_after`` see it. A second cursor fills in, newest first,
+the results of runs that release 0.5 or earlier has stored; those get no new number.
+
+Runs are judged without holding the records' lock. Whatever is written meanwhile has a later number,
+and is judged in the next round. ``keep_sent`` is the records' retention in seconds. Functions raise
+``StoreUnavailable``.
 """
 
 import json
@@ -30,7 +36,8 @@ from notify.stores.archive.records.run_facts import CHANGED_IN_RUNS, FamilyRecor
 from notify.stores.archive.records.writing import lock_records
 from notify.stores.archive.schema import META, NOTIFICATIONS
 
-# The rows of ``meta``. The changes above ``_UNFILLED``, and up to ``_FOLLOWED``, have been judged.
+# The rows of the table ``meta`` with the two cursors. The changes above ``_UNFILLED``, and up to
+# ``_FOLLOWED``, have been judged.
 _FOLLOWED: Final = "results_followed"
 _UNFILLED: Final = "results_unfilled"
 _PAGE: Final = 5000
@@ -45,16 +52,20 @@ _MOVE_IF_PLAIN: Final = _MOVE.where(_COUNT_IN_RUNS == 0)
 
 
 def has_unjudged(meta: Mapping[str, int]) -> bool:
-    """Whether these rows of ``meta`` show changes or earlier records that await their results."""
+    """Whether either cursor in these rows of ``meta`` still has changes to judge."""
     return meta.get(_FOLLOWED, 0) < meta[LAST_RECORD] or bool(meta.get(_UNFILLED))
 
 
 def update_results(archive: Database, keep_sent: float) -> bool:
-    """Judges a page of new changes, and one of earlier records. Returns whether more remain."""
+    """Judges a page of new changes or, once those are done, a page of old records.
+
+    Returns whether more remain.
+    """
     pending = read_pending(archive)
     meta = pending.meta
     followed, unfilled, counter = meta.get(_FOLLOWED, 0), meta.get(_UNFILLED, 0), meta[LAST_RECORD]
-    # A digest's changes lead to its items only through their links.
+    # A digest's changes affect the runs that it has collected, which are found only through their
+    # links to it. So wait until the upgrade has written all links.
     if not has_unjudged(meta) or pending.has_unlinked_items:
         return False
     if followed < counter and _follow(archive, followed, counter, _kept_since(keep_sent)):
@@ -63,7 +74,10 @@ def update_results(archive: Database, keep_sent: float) -> bool:
 
 
 def skip_plain_changes(connection: Connection, after: int, last: int) -> None:
-    """Marks these changes as judged, if all earlier ones are, and none of them concerns a run."""
+    """Moves the cursor from ``after`` to ``last`` if none of those changes concerns a run.
+
+    It does nothing unless the cursor is at ``after``. This can save the job a transaction.
+    """
     cursor = {"cursor": _FOLLOWED, "old": after, "value": last}
     connection.execute(_MOVE_IF_PLAIN, cursor | {"first": after + 1, "last": last})
 
@@ -83,13 +97,19 @@ def preview_results(
 
 
 def record_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> None:
-    """Counts it as a change of a run that its message's id was taken, which leaves no record."""
+    """Has a run judged again if one of these dead letters says that its message's id was in use.
+
+    Such a message gets no record, so no other change would show its failure.
+    """
     conflicts = (each for each in letters if each.reason == Reason.CONFLICT)
     mark_runs_changed(connection, (each.labels for each in conflicts))
 
 
 def mark_runs_changed(connection: Connection, messages: Iterable[Mapping[str, str]]) -> None:
-    """Counts the runs of the messages with these labels as changed, so that they are judged."""
+    """Gives the runs of some messages new change numbers, so that they are judged again.
+
+    ``messages`` has the labels of each message, which name its run.
+    """
     if runs := {clean(id) for labels in messages if (id := InternalLabels(labels).run)}:
         query = select(_RECORDS.seq, _RECORDS.latest).where(among(connection, _RECORDS.id, runs))
         seqs = [seq for seq, latest in connection.execute(query) if latest]
@@ -98,7 +118,7 @@ def mark_runs_changed(connection: Connection, messages: Iterable[Mapping[str, st
 
 
 def judge_again(connection: Connection, seqs: Sequence[int], keep_sent: float) -> None:
-    """Counts these records as changed, and stores the results that follow, without callbacks."""
+    """Gives these records new change numbers, and stores their new results without callbacks."""
     numbers = _take_numbers(connection, len(seqs))
     rows = [{"seq": seq, "change": n} for seq, n in zip(seqs, numbers, strict=True)]
     update_rows(connection, NOTIFICATIONS, rows)
@@ -107,6 +127,7 @@ def judge_again(connection: Connection, seqs: Sequence[int], keep_sent: float) -
 
 
 def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -> bool:
+    """Judges a page of the changes after the cursor, and returns whether more remain."""
     with archive.reading() as connection:
         last = _end_of_page(connection, after, counter)
         judged = judge_changes(connection, after, last, kept_since)
@@ -122,6 +143,7 @@ def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -
 
 
 def _fill(archive: Database, last: int, kept_since: datetime) -> bool:
+    """Judges a page of old records, going back from ``last``, and returns whether more remain."""
     with archive.reading() as connection:
         after = _before_page(connection, last, _PAGE)
         judged = judge_changes(connection, after, last, kept_since)
@@ -193,6 +215,7 @@ def _columns(run: FamilyRecord, judgment: Judgment) -> dict[str, Any]:
 
 
 def _take_numbers(connection: Connection, count: int) -> range:
+    """Locks the records, and reserves the next ``count`` change numbers."""
     last = lock_records(connection)
     connection.execute(update(META).where(CHANGES).values(value=last + count))
     return range(last + 1, last + count + 1)

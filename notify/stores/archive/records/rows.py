@@ -1,4 +1,9 @@
-"""Converts records to rows and back, and derives the record of a dead letter."""
+"""Converts between ``NotificationRecord`` and the rows of the table ``notifications``.
+
+A record says what became of one notification. Most records come from the workers, but that of a
+notification which was given up is derived here from its dead letter. These conversions run for
+every notification, so they are written for speed.
+"""
 
 import json
 from collections.abc import Sequence
@@ -34,8 +39,9 @@ from notify.formats.recipients.routes import calling_code
 from notify.stores.archive.columns import clean
 from notify.stores.archive.schema import META, NOTIFICATIONS
 
-# The states that a record can have. It only ever moves to the right: a mail can bounce after it was
-# delivered, and a copy that died says nothing against the one that was sent.
+# The states that a record can have, in order of precedence. A record only ever moves to a later
+# one: an email can bounce after it was delivered, and the failure of a duplicate does not undo a
+# successful send.
 STATES: Final = (State.WAITING, *DEAD_STATES, *CLOSED_STATES, *SENT_STATES)
 _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
@@ -62,6 +68,7 @@ _get_rest: Final = attrgetter(
 )
 MAX_TEXT: Final = 256
 QUARTER_HOUR: Final = 900_000_000  # in microseconds
+# Selects the row of the table ``meta`` with the counter that numbers the records' changes.
 CHANGES: Final = META.c.name == "changes"
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
@@ -74,10 +81,14 @@ def label_key(name: str, value: str) -> int:
 
 
 def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) -> dict[str, Any]:
-    """Returns the row of ``notifications`` for a record. No content makes this raise."""
+    """Returns the row of ``notifications`` for a record. Texts are cleaned and cut, not rejected.
+
+    ``seq`` and ``change`` are the numbers of the record's first and last change. ``latest`` says
+    whether it is the id's most recent send.
+    """
     application, colon, _ = record.id.partition(":")
     texts = _get_texts(record)
-    # One look at all texts together is enough for nearly every record.
+    # Checking all texts at once is faster, and nearly no record needs any cleaning.
     together = "".join(filter(None, texts))
     if len(together) > MAX_TEXT or not together.isascii() or "\x00" in together:
         texts = tuple(clean(text, MAX_TEXT) for text in texts)
@@ -105,7 +116,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
 
 
 def outcome_row(record: NotificationRecord, seq: int, change: int) -> dict[str, Any]:
-    """Returns the columns of ``record_row`` that can differ if ``differ_in_outcome_only`` holds."""
+    """Returns the columns to update if only a record's state, time, reason or code has changed."""
     return {
         "seq": seq,
         "change": change,
@@ -160,15 +171,20 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
 
 
 def _was_interrupted(record: NotificationRecord) -> bool:
-    """Whether 0.6 or earlier may have stored an evaluation as a send without a response."""
+    """Whether the record's state ``unknown`` may really mean that a worker died while routing it.
+
+    A workflow run or another parent notification calls no provider. Release 0.6 and earlier still
+    stored its interruption like a send that got no response.
+    """
     is_poison = record.reason == Reason.POISON and record.kind in PARENT_KINDS
     return is_poison or any(is_interruption(each, record.kind) for each in record.attempts)
 
 
 def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
-    """Returns the record of a dead letter.
+    """Returns the record of a dead letter, or None if it gets none.
 
-    A message without an id or a channel has none. Nor has a conflict, whose id is another's.
+    A message without an id or a known channel gets none. Nor does a conflict, which was rejected
+    because its id belongs to another notification.
     """
     if letter.id is None or letter.channel not in CHANNELS or letter.reason == Reason.CONFLICT:
         return None
@@ -178,7 +194,7 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
         for each in attempts
         if each.get("outcome") == "unknown" and not is_interruption(each, letter.kind)
     ]
-    # A foreign publisher may have put anything into these.
+    # A program that publishes directly to RabbitMQ may have put anything into these fields.
     content, last = letter.notification or {}, (unanswered or attempts or [{}])[-1]
     texts = {name: content.get(name) for name in ("template", "callback")}
     texts |= {name: last.get(name) for name in ("provider", "code")}

@@ -1,4 +1,10 @@
-"""Reads the families of runs from the archive, for ``core.workflows.results`` to judge."""
+"""Loads from the archive what is needed to decide whether a workflow run has reached its person.
+
+A *run* is one workflow sent to one person. Its *family* consists of its messages and, if the run
+was collected into a *digest* with other runs, of that digest and its messages. For a range of
+changed records, this module finds the affected runs, reads their families in a few queries, and
+passes them to ``core.workflows.results`` to be judged. ``results`` stores the judgments.
+"""
 
 import json
 from collections.abc import Collection, Iterator
@@ -26,6 +32,8 @@ from notify.stores.archive.database import among
 from notify.stores.archive.schema import AWAITS_SECOND_TRY, DEAD_LETTERS, NOTIFICATIONS
 
 _RECORDS: Final = NOTIFICATIONS.c
+# Selects the runs, digests and messages of runs whose last change has a number from "first" to
+# "last". A change that only stored a run's result is left out.
 CHANGED_IN_RUNS: Final = select(_RECORDS.id, _RECORDS.channel).where(
     _RECORDS.change.between(bindparam("first"), bindparam("last")),
     (_RECORDS.channel == PERSON)
@@ -35,7 +43,8 @@ CHANGED_IN_RUNS: Final = select(_RECORDS.id, _RECORDS.channel).where(
 )
 _COLUMNS: Final = (
     _RECORDS.id,
-    # While a second try may follow, the run keeps the result that it had.
+    # An undelivered message counts as sent while another provider may still try it, so that its run
+    # keeps the result that it had.
     case((AWAITS_SECOND_TRY, str(State.SENT)), else_=_RECORDS.state),
     *_RECORDS["reason", "code", "channel", "labels", "attempts", "digest", "seq", "change"],
     *_RECORDS["result", "result_cause", "result_concerns"],
@@ -43,7 +52,11 @@ _COLUMNS: Final = (
 
 
 class FamilyRecord(NamedTuple):
-    """The latest record of a run, a digest or a message, with the history of all generations."""
+    """The latest record of a run, a digest or a message, as far as judging needs it.
+
+    ``history`` has a run's or digest's events, including those from before any replay. ``stored``
+    is the judgment that the record has now.
+    """
 
     outcome: MemberStatus
     kind: Kind
@@ -58,7 +71,10 @@ class FamilyRecord(NamedTuple):
 def judge_changes(
     connection: Connection, after: int, last: int, kept_since: datetime
 ) -> list[tuple[FamilyRecord, Judgment]]:
-    """Judges the runs that these changes bear on. Records before ``kept_since`` may be purged."""
+    """Judges the runs that are affected by the changes above ``after`` and up to ``last``.
+
+    Records from before ``kept_since`` may have been purged, so their absence proves nothing.
+    """
     families = _Families(connection, kept_since)
     changed = families.read({*_changed_parents(connection, after, last)})
     if digests := [each.outcome.id for each in changed if each.kind is Kind.DIGEST]:
@@ -78,7 +94,7 @@ def _changed_parents(connection: Connection, after: int, last: int) -> Iterator[
 
 
 class _Families:
-    """The records that have been read so far, by id."""
+    """Reads the records of runs, digests and messages, and caches them by id."""
 
     def __init__(self, connection: Connection, kept_since: datetime) -> None:
         self._connection = connection
@@ -113,7 +129,11 @@ class _Families:
         return [*found.values()]
 
     def read_messages(self, parents: Collection[FamilyRecord]) -> None:
-        """Reads the messages, and the dead letters of those whose ids were taken."""
+        """Reads the messages of these runs and digests.
+
+        It also finds out from the dead letters which of the messages were rejected because an
+        unrelated notification had their id.
+        """
         owners = {id: each.outcome.id for each in parents for id in message_ids(each.history)}
         self.read(owners)
         if missing := [clean(id) for id, owner in owners.items() if not self._own(id, owner)]:
@@ -147,6 +167,7 @@ class _Families:
         return RunFacts(parent.outcome, read_history(parent.history), messages)
 
     def _own(self, id: str, parent: str) -> MemberStatus | None:
+        """Returns the status of the parent's message with this id, or None if nothing is known."""
         found = self._members.get(id)
         if found and (found.parent == parent or found.outcome.reason == Reason.ERASED):
             return found.outcome

@@ -1,4 +1,10 @@
-"""A recovery's queries of records and their dead letters. Functions raise ``StoreUnavailable``."""
+"""The archive queries with which ``notify recover`` repairs the effects of a data loss.
+
+After Redis, RabbitMQ or the archive has lost data, that command goes through the notifications'
+records and dead letters to find what is missing or out of date. An id has one record for each
+*generation*: sending a dead letter again (a replay) starts the next. Functions raise
+``StoreUnavailable``.
+"""
 
 from collections.abc import Collection, Iterable, Iterator
 from datetime import datetime
@@ -19,13 +25,18 @@ _RECORDS: Final = NOTIFICATIONS.c
 
 
 class LetterStanding(NamedTuple):
+    """The hash of a dead letter's content, and its state, such as open or replayed."""
+
     content_hash: str
     state: str
 
 
 def latest_records(archive: Database, since: datetime) -> Iterator[list[NotificationRecord]]:
-    """Yields pages of the latest generations that have changed since then, the last change
-    first."""
+    """Yields pages of the records that have changed since then, most recently changed first.
+
+    Only each id's latest generation is included. This reads the whole table, and pages may be
+    empty.
+    """
     page = query = select(NOTIFICATIONS).order_by(_RECORDS.change.desc()).limit(_PAGE)
     oldest = micros(since)
     while True:
@@ -38,7 +49,10 @@ def latest_records(archive: Database, since: datetime) -> Iterator[list[Notifica
 
 
 def has_open_records(archive: Database, since: datetime, until: datetime) -> bool:
-    """Whether a record of that period is waiting, or may have children that are."""
+    """Whether any record that changed in that period may still have messages to send.
+
+    That is a record that is waiting, or a routed one, whose child notifications may be waiting.
+    """
     query = select(_RECORDS.seq).where(
         _RECORDS.changed_at.between(micros(since), micros(until)),
         _RECORDS.state.in_((State.WAITING.value, State.ROUTED.value)),
@@ -50,7 +64,10 @@ def has_open_records(archive: Database, since: datetime, until: datetime) -> boo
 def letter_summaries(
     archive: Database, ids: Collection[str]
 ) -> dict[tuple[str, int], LetterStanding]:
-    """Returns the dead letters of these ids, by id and generation. A conflict is another's."""
+    """Returns the dead letters of these ids, by id and generation.
+
+    Conflicts are left out, because such a letter is of another notification that had the same id.
+    """
     letters = DEAD_LETTERS.c
     query = select(*letters["id", "generation", "digest", "state", "reason"])
     with archive.reading() as connection:

@@ -1,4 +1,11 @@
-"""Finds records by a filter, one page at a time."""
+"""Finds notification records in the archive by a filter, one page at a time.
+
+The API, the console and the command line all list notifications through ``RecordFilter``. There are
+three kinds of query. A *lookup* names an id, a recipient or a provider's message id, and uses the
+index on that value. A *list* has only broader filters, such as a state or a template, and is
+planned by ``listing``. With ``changed_after``, records come in the order in which they changed, so
+that a client can poll for news.
+"""
 
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -42,7 +49,8 @@ _EXACT_FIELDS: Final = (
     "channel",
     "template",
 )
-# Written like this, it fits none of the indexes for lists, for a query that needs another one.
+# The condition ``latest``, wrapped in an expression so that the planner cannot use the partial
+# indexes for lists. It is for queries that need another index.
 _LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
 _PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
 _BAD_CURSOR: Final = "must be what the previous page gave as next"
@@ -53,8 +61,9 @@ _CHANGE_CURSOR: Final = re.compile(r"[0-9]{0,18}")
 class RecordFilter:
     """Selects the records that match all given fields, with ``since <= created_at < until``.
 
-    An id is listed once, as its latest generation. A recipient gets the latest that was addressed
-    to them, and a ``provider_id`` the one that has it. A phone number must be in E.164 form.
+    An id that was sent several times has a record for each send (generation), but is listed once,
+    with the latest. A filter by recipient finds the latest generation that went to that recipient,
+    and ``provider_id`` finds the generation that has this id. A phone number must be in E.164 form.
     ``application`` selects the ids that begin with that name and a colon.
 
     The newest come first, and ``cursor`` is the previous page's ``next``. With ``changed_after``,
@@ -65,14 +74,14 @@ class RecordFilter:
     recipient: str | None = None
     recipient_key: str | None = None
     with_runs_of: Sequence[str] = ()
-    """A lookup also lists the runs of the people with these hashes."""
+    """Hashes of people's ids. A lookup also lists the workflow runs for these people."""
     with_addresses: Sequence[str] = ()
     """A lookup also lists what was sent to the addresses with these hashes."""
     provider: str | None = None
     provider_id: str | None = None
     state: State | Collection[State] | None = None
     result: Result | Collection[Result] | None = None
-    """Selects the runs with this result, or with one of these."""
+    """Selects the workflow runs with this result, or with one of these."""
     clicked: bool | None = None
     channel: str | None = None
     template: str | None = None
@@ -90,18 +99,21 @@ class RecordFilter:
 
     @property
     def states(self) -> list[State]:
-        """The states of which a record must have one; empty if any will do."""
+        """The wanted states as a list, which is empty if any state matches."""
         return [self.state] if isinstance(self.state, str) else sorted(set(self.state or ()))
 
     @property
     def results(self) -> list[Result]:
-        """The results of which a record must have one; empty if it needs none."""
+        """The wanted results as a list, which is empty if the result does not matter."""
         return [self.result] if isinstance(self.result, str) else sorted(set(self.result or ()))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecordPage:
-    """A page of records. ``next`` is None on the last page. A list of changes has no last page."""
+    """A page of records. ``next`` is the cursor of the next page, or None on the last page.
+
+    With ``changed_after``, ``next`` is never None, because more changes may follow.
+    """
 
     records: list[NotificationRecord] = field(default_factory=list)
     next: str | None = None
@@ -134,7 +146,10 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
 
 
 def _twin_keys(wanted: RecordFilter) -> list[str]:
-    """Returns the hashes that the filter's recipient has on other channels, if it is a number."""
+    """Returns the hashes of the filter's recipient on the other channels that use phone numbers.
+
+    The list is empty if the recipient is no phone number, or the filter names a channel.
+    """
     if (number := wanted.recipient) is None or wanted.channel is not None:
         return []
     channel = channel_of(number)
@@ -165,7 +180,7 @@ def _cursor_position(wanted: RecordFilter) -> ListPosition | None:
 
 
 def _select_lookup(wanted: RecordFilter) -> Select[Any]:
-    """Selects the positions of a page, and of one row more."""
+    """Selects ``created_at`` and ``seq`` for a page, plus one row that shows if more follow."""
     columns = NOTIFICATIONS.c
     query = select(columns.created_at, columns.seq)
     query = query.where(*_conditions(wanted), *_within(columns.created_at, wanted))
@@ -212,7 +227,7 @@ def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
     """Returns the records that have changed since the filter's cursor, in that order."""
     columns, after = NOTIFICATIONS.c, wanted.cursor or wanted.changed_after or "0"
     last = connection.execute(select(META.c.value).where(CHANGES)).scalar_one()
-    # A cursor from the future is that of another archive, or from before a backup was restored.
+    # A cursor above the counter comes from another archive, or from before a backup was restored.
     if not _CHANGE_CURSOR.fullmatch(after) or int(after) > last:
         raise InvalidInput(
             "must be 0, or what the previous page gave as next", field="changed_after"
@@ -232,7 +247,7 @@ def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
 
 
 def _is_lookup(wanted: RecordFilter) -> bool:
-    """Whether the filter asks for something that has an index over all generations."""
+    """Whether the filter is a lookup: it names an id, a recipient or a provider's message id."""
     return {wanted.id, wanted.recipient, wanted.recipient_key, wanted.provider_id} != {None}
 
 
@@ -247,7 +262,7 @@ def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
     if wanted.states:
         found.append(columns.state.in_(wanted.states))
     if wanted.result:
-        found.append((columns.result + "").in_(wanted.results))  # which hides its index
+        found.append((columns.result + "").in_(wanted.results))  # the + hides its index
     if wanted.clicked is not None:
         found.append(was_clicked(wanted.clicked, by_index=False))
     if wanted.application is not None:

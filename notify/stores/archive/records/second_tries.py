@@ -1,4 +1,10 @@
-"""The records of first tries whose second try may follow, and how that wait ends."""
+"""Reads and updates the records of undelivered messages that another provider may still try.
+
+If a receipt reports an SMS or WhatsApp message as undelivered, Notify can send it once more through
+another provider. That is the *second try*. Until it has been made or ruled out, the record of the
+first try has a deadline in ``second_try_until``. The archiver process uses these queries to find
+such records, and to end their wait.
+"""
 
 import json
 from collections.abc import Collection, Iterable
@@ -25,15 +31,19 @@ def read_awaiting(connection: Connection, after: str, limit: int) -> list[Notifi
 
 
 def clear_deadlines(connection: Connection, ids: Collection[str]) -> None:
-    """Notes that no second try follows. That is no change of state, so it gets no number."""
+    """Records that no second try will follow for these ids.
+
+    The state stays the same, so the records get no new change number.
+    """
     own = update(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids), AWAITS_SECOND_TRY)
     connection.execute(own.values(second_try_until=None))
 
 
 def add_unsent_attempts(connection: Connection, unsent: Iterable[NotificationRecord]) -> None:
-    """Adds the attempts of second tries that were not sent to the records of their first tries.
+    """Adds the failed attempts of second tries to the records of their first tries.
 
-    The caller holds ``lock_records``. A repeat changes nothing, and an erased record stays gone.
+    A second try that no provider has accepted gets no record of its own. The caller must hold
+    ``lock_records``. Repeating the call changes nothing, and an erased record is not created again.
     """
     for each in unsent:
         own = _RECORDS.id == each.id, _RECORDS.generation == FIRST

@@ -1,4 +1,9 @@
-"""Reads the records that receipts settle, in the order of their changes.
+"""Reads the latest delivery outcomes from the archive, so that providers can be judged by them.
+
+A provider first accepts a message, and later sends a receipt, which *settles* the message's record
+as delivered or undelivered. The archiver process follows the records' numbered changes through this
+module, and tells the workers which providers' messages really arrive. Only records with a ``route``
+are read, which are those whose provider sends receipts.
 
 Functions raise ``StoreUnavailable``.
 """
@@ -25,7 +30,7 @@ _ACCEPTED: Final = (State.SENT, State.DELIVERED, State.UNDELIVERED)
 
 
 class SettledPage(NamedTuple):
-    """Accepted records with a route, and the number of the page's last change."""
+    """The records of messages that a provider has accepted, and the last change number read."""
 
     records: Sequence[Row[Any]]
     cursor: int
@@ -33,7 +38,10 @@ class SettledPage(NamedTuple):
 
 
 def read_settled(archive: Database, after: int | None, changes: int) -> SettledPage:
-    """Reads so many ``changes``; without a cursor, none."""
+    """Returns the accepted messages among the ``changes`` change numbers that follow ``after``.
+
+    If ``after`` is None, the page is empty, and its cursor is the current end.
+    """
     with archive.reading() as connection:
         counter = connection.scalar(_COUNTER) or 0
         if after is None or after >= counter:
@@ -45,13 +53,13 @@ def read_settled(archive: Database, after: int | None, changes: int) -> SettledP
 
 
 def with_interim_receipts(archive: Database, ids: Collection[str]) -> set[tuple[str, int]]:
-    """Returns those of these ids that have an interim receipt, each with its generation."""
+    """Returns (id, generation) for each of these ids with a receipt that says "still pending"."""
     found = _receipts_of(archive, ids)
     return {(each.id, each.generation) for each in found if each.state == ReceiptState.PENDING}
 
 
 def with_unwanted_receipts(archive: Database, ids: Collection[str]) -> set[tuple[str, int]]:
-    """The same for receipts that report an opt-out or a block."""
+    """Returns (id, generation) for each of these ids with a receipt of an opt-out or a block."""
     return {(each.id, each.generation) for each in _receipts_of(archive, ids) if each.unwanted}
 
 

@@ -1,4 +1,12 @@
-"""``RecordStore``: the transactions that add, find and purge records and receipts."""
+"""``RecordStore``, the entry point for the notifications' records in the archive.
+
+A *record* says what became of a notification. An id has one for each *generation*, which is each
+time that it was sent anew. A *receipt* is a provider's later report about a message, such as a
+delivery or a bounce, and updates its record. The archiver process writes both, and the API, the
+console and the command line read them.
+
+This class opens the transactions. Most of the SQL is in the other modules of the package.
+"""
 
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -44,7 +52,7 @@ class RecordStore(Database):
     """Adds, finds and purges records. Every method raises ``StoreUnavailable``."""
 
     def add(self, records: Iterable[NotificationRecord]) -> int:
-        """Saves the records in one transaction, and returns how many of them were news."""
+        """Saves the records in one transaction, and returns how many were new or had advanced."""
         with self.writing() as connection:
             return len(save_records(connection, records, self.subscriptions, self.sharing))
 
@@ -70,12 +78,18 @@ class RecordStore(Database):
             return new + save_receipts(connection, receipts, self.subscriptions, self.sharing)
 
     def awaiting_second_tries(self, after: str, limit: int) -> list[NotificationRecord]:
-        """Returns a page of the undelivered records whose second try may follow, by their ids."""
+        """Returns a page of the undelivered messages that another provider may still try.
+
+        They are sorted by id, and begin after the id ``after``.
+        """
         with self.reading() as connection:
             return second_tries.read_awaiting(connection, after, limit)
 
     def end_second_tries(self, records: Collection[NotificationRecord]) -> None:
-        """Records that no second try follows these records, and has their runs judged again."""
+        """Records that no other provider will try these messages.
+
+        The results of the workflow runs that sent them are then worked out again.
+        """
         with self.writing() as connection:
             lock_records(connection)
             second_tries.clear_deadlines(connection, [each.id for each in records])
@@ -102,8 +116,11 @@ class RecordStore(Database):
         return found
 
     def due_receipts(self, limit: int, after: DueReceipt | None = None) -> list[DueReceipt]:
-        """Returns the oldest receipts whose effects on Redis are pending, or those ``after``
-        one."""
+        """Returns a page of the receipts whose effects on Redis are pending, oldest first.
+
+        An example of such an effect is suppressing an address that has bounced. ``after`` is the
+        last receipt of the previous page.
+        """
         order = RECEIPTS.c.received_at, RECEIPTS.c.identity
         query = select(RECEIPTS).where(RECEIPTS.c.due).order_by(*order).limit(limit)
         if after:
@@ -129,9 +146,10 @@ class RecordStore(Database):
     def sweep_receipts(
         self, *, stray_before: datetime, delete_before: datetime, limit: int
     ) -> tuple[Sequence[Stray], int]:
-        """Marks unmatched receipts as stray, and deletes old strays; at most ``limit`` of each.
+        """Cleans up the receipts that have found no record, at most ``limit`` in each of two steps.
 
-        Returns the new strays, and the number of deleted ones.
+        Those that arrived before ``stray_before`` are marked as *stray*. Strays that arrived before
+        ``delete_before`` are deleted. Returns the new strays, and the number of deleted ones.
         """
         columns = RECEIPTS.c
         unmatched = select(columns.identity).where(columns.unmatched).limit(limit)
@@ -142,14 +160,17 @@ class RecordStore(Database):
             mark = update(RECEIPTS).where(columns.identity.in_(new)).values(stray=True)
             named = columns.channel, columns.provider, columns.id, columns.provider_id
             rows = connection.execute(mark.returning(*named, columns.code)).all()
-            # People still click when an email's record is long gone.
+            # Clicks are not reported as strays: people still click when an email's record is long
+            # gone.
             strays = other_senders(connection, [e for e in rows if e.code != CLICK_CODE])
             deleted = connection.execute(delete(RECEIPTS).where(columns.identity.in_(old))).rowcount
         return strays, deleted
 
     def callbacks(self, id: str) -> list[CallbackEvent]:
-        """Returns the states, and then the results, that are reported to a notification's
-        application, each oldest first."""
+        """Returns the status callbacks to the application that were stored for a notification.
+
+        Changes of state come first, and then a workflow run's results, each oldest first.
+        """
         return self.callbacks_of([id]).get(clean(id), [])
 
     def callbacks_of(self, ids: Collection[str]) -> dict[str, list[CallbackEvent]]:
@@ -192,7 +213,7 @@ class RecordStore(Database):
             return find_records(connection, wanted)
 
     def activity(self, since: datetime, until: datetime) -> list[ActivityCount]:
-        """Returns the counts of the quarters of an hour that overlap this time, oldest first."""
+        """Returns the counts for each quarter hour that overlaps this period, oldest first."""
         return self.activity_by_period(sums.quarters(since, until))
 
     def activity_by_period(self, periods: Periods) -> list[ActivityCount]:
@@ -227,10 +248,13 @@ class RecordStore(Database):
     ) -> int:
         """Deletes the records that last changed before that time, and returns their number.
 
-        An id stays as long as it has a dead letter, which would otherwise look as if it had never
-        been sent again. So does an item while its digest has a dead letter or an inbox item,
-        or no outcome yet.
-        ``stop`` is called between two transactions, as in ``DeadLetterStore.purge``. On
-        PostgreSQL, up to ``writers`` simultaneous purges divide the records among themselves.
+        An id is kept as long as it has a dead letter, which would otherwise look as if it had never
+        been sent again. A workflow run that was collected into a digest (a combined message) is
+        kept while that digest has a dead letter or an inbox item, and for a limited time while it
+        has no outcome.
+
+        ``stop`` is called between two transactions: it may sleep, and ends the purge by returning
+        true. On PostgreSQL, up to ``writers`` simultaneous purges divide the records among
+        themselves.
         """
         return purge_records(self, before, stop, writers)

@@ -1,4 +1,10 @@
-"""Sums by quarter hour, from which charts are drawn without reading any record."""
+"""Keeps counts of notifications for each quarter hour, so that charts need not read any record.
+
+The transaction that saves a notification's record in the archive also adds to these sums. There are
+four tables: the states reached by channel and provider, the same by application, the providers'
+failed attempts, and the sent messages with what the providers' delivery receipts say about them.
+The console reads them for longer periods, which are multiples of a quarter hour.
+"""
 
 import re
 from collections import Counter, defaultdict
@@ -44,8 +50,9 @@ _SAMPLED_ROWS: Final = 2000
 class ActivityCount:
     """How many notifications reached ``state`` in the period that begins ``at``.
 
-    One that was sent and then delivered counts in both states. ``seconds`` is the sum of the times
-    that they took since they were accepted. ``provider`` is empty if none was tried.
+    A notification that was sent and then delivered counts in both states. ``seconds`` is the total
+    time that they took from their acceptance to this state. ``provider`` is empty if none was
+    tried.
     """
 
     at: datetime
@@ -103,13 +110,19 @@ class Periods:
 
 
 class DeliveryChanges:
-    """The changes that one transaction makes to the sums of deliveries."""
+    """Collects one transaction's changes to the table ``delivery_sums``, to write them at once.
+
+    A row's five counts are sent, delivered, undelivered, complaints and rejected, in that order.
+    """
 
     def __init__(self) -> None:
         self._rows: dict[tuple[int, str, str, str], list[int]] = defaultdict(lambda: [0] * 5)
 
     def replace(self, old: NotificationRecord | None, new: NotificationRecord) -> None:
-        """Counts a message in its new state only, since an email can bounce after its delivery."""
+        """Subtracts a message's old record from the sums, and adds its new one.
+
+        So a message counts only in its latest state, even if it bounces after its delivery.
+        """
         for record, sign in (old, -1), (new, 1):
             if record and (row := self._row(record)):
                 row[4 if _was_rejected(record) else 0] += sign
@@ -194,7 +207,7 @@ def count_failures(connection: Connection, failures: Iterable[tuple[int, str, st
 
 
 def purge_sums(connection: Connection, before: datetime) -> None:
-    """Deletes the sums that have outlived the records from before that time."""
+    """Deletes old sums. ``before`` is the records' cutoff, and ``_OUTLIVES`` extends it."""
     for table, longer in _OUTLIVES.items():
         connection.execute(delete(table).where(table.c.at < micros(before - longer)))
 
@@ -252,7 +265,8 @@ def read_provider_errors(connection: Connection, periods: Periods) -> dict[tuple
 def read_deliveries(connection: Connection, periods: Periods) -> list[DeliveryCount]:
     """Returns the sums of each period, by channel, provider and template.
 
-    0.5 and earlier stored no sums, so a row may have a receipt without its message.
+    Release 0.5 and earlier stored no sums, so a receipt may have been counted although its message
+    was not. The counts are adjusted so that they stay consistent.
     """
     columns = DELIVERY_SUMS.c
     keys = _period(DELIVERY_SUMS, periods), columns.channel, columns.provider, columns.template

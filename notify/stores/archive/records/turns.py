@@ -1,16 +1,23 @@
-"""Lets several transactions write records at once on PostgreSQL, each for its own partitions.
+"""Lets several transactions write notification records at the same time on PostgreSQL.
 
-Such a transaction is a ``WriteTurn``. It holds these locks, all of which end with it, so a writer
-that dies leaves nothing to hand over:
+Every change to a record gets a number from one counter, and readers rely on the numbers following
+the order of the commits. Normally a writer ensures that by locking the counter (``lock_records``),
+so only one writes at a time. For more throughput, ids are divided by hash into *partitions*, and a
+transaction can take a *turn* (``WriteTurn``) for only some of them.
 
-- the gate, shared. ``lock_records`` takes it exclusively, so an erasure or a dead letter excludes
-  all turns.
-- its partitions. A record and its receipts meet under that lock.
-- a block of numbers above the counter, for its changes.
+A turn holds three kinds of advisory lock. All end with the transaction, so a writer that dies
+leaves nothing to clean up:
+
+- The *gate*, in shared mode. ``lock_records`` takes it exclusively, so work that can touch any id,
+  such as an erasure or archiving a dead letter, excludes all turns.
+- Its partitions. A record and its delivery receipts are written under the same partition's lock,
+  so whichever comes second finds the other.
+- A *block* of unused numbers above the counter, for its changes.
 
 A turn commits only if the counter has not passed its block. The numbers therefore still follow the
-order of the commits, and readers need not know about turns. So that this rarely fails, a turn first
-waits for those with lower blocks. Only the sums and the commit are serial.
+order of the commits, and readers need not know about turns. So that this check rarely fails, a turn
+first waits for the turns with lower blocks. Only updating the sums for charts, and the commit
+itself, happen one turn at a time.
 """
 
 import random
@@ -29,13 +36,14 @@ from notify.stores.archive.schema import META
 
 _T = TypeVar("_T")
 
-# More than the changes of the archiver's largest batch, if each record has an early receipt.
+# The size of a block. It exceeds the number of changes in the archiver's largest batch, even if a
+# receipt already waits for each record.
 _BLOCK: Final = 10_000
-# The counter has always passed this one.
+# The block and the counter for a turn that needs no numbers. The counter has always passed it.
 _NO_BLOCK: Final = (-1, 0)
 _INFO: Final = "notify_turn"
-# An advisory lock has two numbers. The first tells archives in one database apart. The second is -1
-# for the gate, below that for a partition, and otherwise a block.
+# An advisory lock's key is two numbers. The first distinguishes archives in one database. The
+# second is -1 for the gate, -2 - N for partition N, and zero or more for a block.
 _ARCHIVE: Final = "CAST(CAST(CAST('meta' AS regclass) AS oid) AS integer)"
 _CLOSE_GATE: Final = text(f"SELECT pg_advisory_xact_lock({_ARCHIVE}, -1)")
 _SHARE_GATE: Final = text(f"SELECT pg_advisory_xact_lock_shared({_ARCHIVE}, -1)")
@@ -71,12 +79,16 @@ class WriteTurn:
         self._earlier = [*map(_key, range(_first_block(counter), block))]
 
     def advance(self, change: int) -> None:
-        """Records the last number, before any row gets it."""
+        """Records the last change number that the turn will use. Call it before writing the rows.
+
+        Raises ``NeedsAllPartitions`` if the number lies beyond the turn's block.
+        """
         if change > self._start + _BLOCK:
             raise NeedsAllPartitions
         self.change = change
 
     def finish(self, connection: Connection) -> None:
+        """Moves the counter to the turn's last number, and writes the sums, before the commit."""
         if self.change != self._start:
             self._finish_changes(connection)
         self.deliveries.write(connection)  # A complaint counts without changing a record.
@@ -93,12 +105,16 @@ class WriteTurn:
 
 
 def current_turn(connection: Connection) -> WriteTurn | None:
+    """Returns the turn of this connection's transaction, or None if it is an ordinary one."""
     return connection.info.get(_INFO)
 
 
 @contextmanager
 def delivery_changes(connection: Connection) -> Iterator[DeliveryChanges]:
-    """Collects changes, and writes them at the end of the current turn, or else of the block."""
+    """Collects changes to the sums of deliveries, and writes them later.
+
+    In a turn, they are written at the turn's end, and otherwise at the end of the ``with`` block.
+    """
     if turn := current_turn(connection):
         yield turn.deliveries
     else:
@@ -107,7 +123,10 @@ def delivery_changes(connection: Connection) -> Iterator[DeliveryChanges]:
 
 
 def exclude_turns(connection: Connection) -> None:
-    """Waits for running turns, and keeps new ones out. Unlike a row's lock, the gate is fair."""
+    """Waits for running turns, and keeps new ones out until the transaction ends.
+
+    Unlike a row lock, the gate is granted in order, so new turns cannot starve this transaction.
+    """
     if connection.dialect.name == "postgresql":
         connection.execute(_CLOSE_GATE)
 
@@ -122,9 +141,10 @@ def write_in_turns(
 ) -> Iterator[_T]:
     """Calls ``work`` for some of the partitions at a time, and yields each result after its commit.
 
-    It takes free partitions first, and leaves room for so many ``writers``. ``work`` must begin
-    with ``lock_records``, and write only ids of its partitions. Work that only deletes need not be
-    ``numbered``, so that no other turn waits for its commit. Raises ``StoreUnavailable``.
+    It takes free partitions first, and only its share of them at once, to leave room for the other
+    ``writers``. ``work`` must begin with ``lock_records``, and write only ids of its partitions.
+    For work that only deletes, pass ``numbered=False``: it then takes no block, and no other turn
+    waits for its commit. Raises ``StoreUnavailable``.
     """
     left = random.sample([*partitions], len(partitions))
     while left:
@@ -154,7 +174,7 @@ def _lock_partitions(connection: Connection, wanted: list[int], most: int) -> li
 
 @contextmanager
 def _turn(connection: Connection, partitions: Collection[int], numbered: bool) -> Iterator[None]:
-    info = connection.info  # It outlives the transaction.
+    info = connection.info  # This dict outlives the transaction, so the entry must be removed.
     info[_INFO] = turn = WriteTurn(
         partitions, *(_lock_block(connection) if numbered else _NO_BLOCK)
     )
@@ -175,7 +195,7 @@ def _lock_block(connection: Connection) -> tuple[int, int]:
             counter = connection.execute(_COUNTER).scalar_one()
             if counter <= block * _BLOCK:
                 return block, counter
-            attempt.rollback()  # Its last holder has just committed.
+            attempt.rollback()  # The block's previous holder has just used it, so release it.
         block = _first_block(counter)
 
 

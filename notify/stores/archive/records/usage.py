@@ -1,11 +1,15 @@
-"""Usage: the sums of sent messages and of their segments, for each day in UTC.
+"""Counts the sent messages and their SMS segments for each day in UTC, for the usage report.
 
-Counting follows the numbers of the changes, so it does not matter which release or process has
-written a record. A record is counted if its ``seq`` is not above the cursor, unless it is listed in
-``usage_unsent``. That table has the records which were not sent when the cursor passed them.
+The archiver process does this in the background, from the notifications' records. Every change to a
+record has a number, and a record's ``seq`` is the number of its first change. The job follows these
+numbers with a cursor, so it does not matter which release or process has written a record.
+
+A record has been counted if its ``seq`` is not above the cursor, unless it is listed in the table
+``usage_unsent``. That table has the records that were not yet sent when the cursor passed them, and
+they are counted if a later change shows them as sent.
 
 The sums, that table and the cursor change in one transaction, under the lock of the cursor's row.
-So each generation counts once, after a crash and in a backup too. Functions raise
+So each record counts exactly once, even after a crash or in a backup. Functions raise
 ``StoreUnavailable``.
 """
 
@@ -40,7 +44,7 @@ from notify.stores.archive.schema import (
 
 DAY: Final = 86_400_000_000  # in microseconds
 RESTORED: Final = "usage_restored"
-"""The row of ``meta`` with the time up to which a restored archive had its records."""
+"""The row of ``meta`` with the time of the last record that a restored archive's backup had."""
 _FOLLOWED: Final = "usage_followed"
 _PAGE: Final = 5000
 _CALLBACKS: Final = CALLBACK_PREFIX.removesuffix(":")
@@ -75,7 +79,10 @@ _UNCOUNTED: Final = _MESSAGES.where((_RECORDS.seq > _CURSOR) | _WAS_UNSENT)
 
 
 class UsageSum(NamedTuple):
-    """``estimated`` messages had no number of segments, and count as one segment each."""
+    """The totals for one ``key``, which has the values of the columns that were grouped by.
+
+    ``estimated`` is the number of messages whose segments are unknown. Each counts as one segment.
+    """
 
     key: tuple[Any, ...]
     messages: int
@@ -89,9 +96,10 @@ def has_uncounted(meta: Mapping[str, int]) -> bool:
 
 
 def count_usage(archive: Database, applications: Collection[str], counter: int) -> bool:
-    """Counts a page of the changes up to ``counter``, and returns whether more remain.
+    """Counts a page of the changes up to the number ``counter``, and returns whether more remain.
 
-    ``applications`` are names of API keys. The archive remembers them, also beyond a revocation.
+    ``applications`` are the names of the API keys. A message is attributed to the one that is its
+    id's prefix. The archive remembers the names, so that this still works after a key is revoked.
     """
     with archive.writing() as connection:
         after = lock_usage(connection)
@@ -112,10 +120,11 @@ def count_usage(archive: Database, applications: Collection[str], counter: int) 
 
 
 def count_before_deleting(connection: Connection, seqs: Collection[int]) -> None:
-    """Counts those of these records that are sent and not counted yet.
+    """Counts those of these records that were sent and are not counted yet.
 
-    The caller holds ``lock_records``, and deletes them in the same transaction. It takes the
-    cursor's lock only for such records, so that turns usually do not wait for each other.
+    The caller holds ``lock_records``, and deletes the records in the same transaction. The cursor's
+    lock is taken only if there is something to count, so that parallel purges usually do not wait
+    for each other.
     """
     if not seqs:
         return
@@ -127,7 +136,7 @@ def count_before_deleting(connection: Connection, seqs: Collection[int]) -> None
 
 
 def lock_usage(connection: Connection) -> int:
-    """Keeps out all others who write usage, and returns the cursor."""
+    """Locks the cursor's row until the transaction ends, and returns the cursor."""
     return int(connection.execute(_LOCK).scalar_one())
 
 
@@ -160,7 +169,10 @@ def purge_usage(archive: Database, before: datetime) -> None:
 
 
 def _end_of_page(connection: Connection, after: int, counter: int) -> int:
-    """Limits both the new and the changed records. Numbers can have wide gaps."""
+    """Returns the last number of a page with at most ``_PAGE`` new and ``_PAGE`` changed records.
+
+    It has to query for that, because the numbers can have wide gaps.
+    """
     last = counter
     for number in (_RECORDS.seq, _RECORDS.change) if counter - after > _PAGE else ():
         page = select(number).where(number.between(after + 1, last)).order_by(number)
@@ -177,7 +189,9 @@ def _count(connection: Connection, rows: Sequence[Any], applications: Collection
     restored_at = connection.scalar(_RESTORED_AT) or 0
     for _, _, prefix, labels, channel, provider, country, at, segments, is_from_ledger in rows:
         if is_from_ledger and at <= restored_at:
-            continue  # It was counted before the backup, and its record was erased.
+            # This record was rebuilt from Redis after a restore. The message was counted before
+            # the backup, and its original record was erased.
+            continue
         internal = InternalLabels(None if labels == "{}" else json.loads(labels))
         tenant = None if internal.event_type == TEST_EVENT else internal.tenant
         total = sums[

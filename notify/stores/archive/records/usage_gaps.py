@@ -1,4 +1,10 @@
-"""The days whose usage may be incomplete, and why. Functions raise ``StoreUnavailable``."""
+"""Records the days for which the usage report may be incomplete, and why.
+
+Usage, the number of sent messages, is counted from the notifications' records in the archive. A
+*gap* is a period in which records were never written, or were lost before they were counted. The
+archiver process looks for gaps regularly, ``notify recover`` adds one after a restore, and the
+report warns of them. Functions raise ``StoreUnavailable``.
+"""
 
 from collections.abc import Mapping
 from datetime import datetime, timedelta
@@ -14,12 +20,12 @@ from notify.stores.archive.records.counter import read_checkpoint
 from notify.stores.archive.records.usage import DAY, RESTORED, has_uncounted, lock_usage
 from notify.stores.archive.schema import NOTIFICATIONS, USAGE_GAPS
 
-# The rows of ``meta``: when an archiver last looked for gaps, which is 0 after the upgrade, and how
-# many records the ledger had dropped by then.
+# Two rows of the table ``meta``. The first is when an archiver last looked for gaps, or 0 after the
+# upgrade that added usage. The second is how many records Redis had dropped by then.
 _CHECKED: Final = "usage_checked"
 _DROPPED: Final = "usage_dropped"
 _RENEWED_AFTER: Final = timedelta(hours=1)
-# No sum is kept for longer.
+# A gap is stored for at most this long a period, because no usage is kept for longer.
 _LONGEST: Final = timedelta(days=14 * 31)
 _ADD: Final = text("INSERT INTO usage_gaps (at, cause) VALUES (:at, :cause) ON CONFLICT DO NOTHING")
 _SET: Final = text(
@@ -29,22 +35,27 @@ _SET: Final = text(
 
 
 class Gap(StrEnum):
-    """The values are a stored format."""
+    """The cause of a gap. The values are stored, so they must not change."""
 
     EXPIRED = "expired"
-    """No archiver counted for longer than the records are kept, as before an upgrade."""
+    """Records were purged before any archiver counted them, as before an upgrade."""
     DROPPED = "dropped"
+    """Redis dropped records, because the archiver was too far behind."""
     NOT_KEPT = "not_kept"
+    """No records of sent messages were written, because ``archive.keep_sent`` was 0."""
     RESTORED = "restored"
+    """The archive was restored from a backup, which lacks the later records."""
 
 
 _Spans = Mapping[Gap, tuple[datetime, datetime]]
 
 
 def record_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int | None) -> None:
-    """Stores the gaps since the last call. Without any, it writes only once an hour.
+    """Stores the gaps that have arisen since the last check.
 
-    ``dropped`` is the ledger's count of dropped records, or None if that is unknown.
+    It checks and writes only once an hour, unless ``dropped`` has changed. That is the total number
+    of records that Redis has dropped, or None if it is unknown. ``keep_sent`` is the records'
+    retention in seconds.
     """
     meta, spans = read_meta(archive), {}
     checked, known = instant(meta.get(_CHECKED)) or now, meta.get(_DROPPED, 0)
@@ -56,17 +67,19 @@ def record_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int
         spans[Gap.NOT_KEPT] = checked, now
     elif has_uncounted(meta) and checked + 2 * _RENEWED_AFTER < kept_since:
         spans[Gap.EXPIRED] = checked, kept_since
-    if dropped > known and checked != EPOCH:  # 0.7 and earlier stored no time with it.
+    if dropped > known and checked != EPOCH:  # Up to 0.7, drops have no known time.
         spans[Gap.DROPPED] = checked, now
     with archive.writing() as connection:
         _store(connection, spans, {_CHECKED: micros(now), _DROPPED: dropped})
 
 
 def record_restore(archive: Database, now: datetime, restored_at: datetime | None = None) -> None:
-    """Stores the gap since a restored archive's backup. Call it before its checkpoint moves.
+    """Stores a gap from the time of a restored archive's backup until ``now``.
 
-    Only a record that has not changed since the checkpoint tells the backup's time. If Redis was
-    restored too, the checkpoint may have moved since ``restored_at``.
+    The backup's time is estimated from the last record whose change number is not above the
+    archive's checkpoint (see ``counter``), so call this before the checkpoint moves. If Redis was
+    restored too, the checkpoint may have moved already. ``restored_at`` then excludes the records
+    that were written after the restore.
     """
     columns = NOTIFICATIONS.c
     with archive.writing() as connection:
@@ -79,7 +92,7 @@ def record_restore(archive: Database, now: datetime, restored_at: datetime | Non
 
 
 def read_gaps(connection: Connection, since: datetime, until: datetime) -> _Spans:
-    """Returns the first and the last of these days that each cause concerns."""
+    """Returns for each cause the first and the last day with a gap, within this period."""
     at, cause = USAGE_GAPS.c.at, USAGE_GAPS.c.cause
     query = select(cause, func.min(at), func.max(at)).where(at >= micros(since), at < micros(until))
     found = {row[0]: row for row in connection.execute(query.group_by(cause))}

@@ -1,11 +1,14 @@
-"""Merges new results into the stored records, and deletes records.
+"""Saves the outcomes of notifications in their records in the archive, and deletes records.
 
-Workers' results, dead letters and receipts arrive by separate paths: late, twice and in any order.
-All of them go through ``_merge``, which decides what is new.
+A *record* says what became of one *generation* of a notification, which is one send under its id.
+Outcomes come from workers, from dead letters and from the providers' delivery receipts. They arrive
+by separate paths: late, twice and in any order. All of them go through ``_merge``, which decides
+what is new, and updates the sums for charts and the outbox of callbacks in the same transaction.
 
-Writers take turns: each locks a counter until it commits, and numbers its changes from that
-counter. The numbers therefore follow the order of the commits, and a reader that continues from the
-last number misses nothing. ``turns`` keeps that order for several writers at once.
+Every change gets a number. A writer locks a counter until it commits, and numbers its changes from
+that counter. The numbers therefore follow the order of the commits, and a reader that continues
+from the last number misses nothing. ``turns`` keeps that order for several writers at once, each of
+which locks only some *partitions* of the ids.
 """
 
 import json
@@ -111,7 +114,10 @@ class _StoredRecords:
         self.known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
         self.numbers: dict[tuple[str, int], tuple[int, int]] = {}
         self.without_replay: dict[str, NotificationRecord] = {}
-        """The stored record of each id that has had no other. Merging changes only ``known``."""
+        """The record, as it was read, of each id that has only generation 1.
+
+        Merging changes ``known`` and leaves this alone, so the two can be compared.
+        """
         query = _select_by_ids(connection.dialect.name)
         for row in connection.execute(query, {"ids": json.dumps([*ids])}).all():
             record = record_from_row(row)
@@ -128,11 +134,11 @@ def save_records(
     subscriptions: Subscriptions,
     sharing: SharingProviders = no_sharing,
 ) -> list[NotificationRecord]:
-    """Writes the records in the caller's transaction, and returns those that were news.
+    """Writes the records in the caller's transaction, and returns those that are new or advanced.
 
-    Repeats and order make no difference, and a state never goes back. An id that is used again
-    after the ledger has forgotten it begins anew: the records of its earlier use are deleted.
-    Each new state gets its callback, and receipts that came early are applied.
+    Repeats and order make no difference, and a state never goes back. If an id is used for a new
+    notification after its retention has ended, the records of its earlier use are deleted. Each new
+    state gets its callback, and receipts that arrived before their record are applied.
     """
     records = list(records)
     if not records:
@@ -156,8 +162,7 @@ def save_receipts(
     subscriptions: Subscriptions,
     sharing: SharingProviders,
 ) -> int:
-    """Writes and applies the receipts in the caller's transaction, and returns how many were
-    new."""
+    """Stores and applies the receipts in the caller's transaction; returns how many were new."""
     change, columns = lock_records(connection), NOTIFICATIONS.c
     new = new_receipts(connection, receipts)
     ids = {each.id for each in new.values() if each.id}
@@ -174,7 +179,8 @@ def save_receipts(
     if turn and any_unmatched(connection, [key for key, each in new.items() if not each.id]):
         raise NeedsAllPartitions
     if settled:
-        # A record that learns its provider's id may have receipts that name only that.
+        # If a record has just got its provider's message id, stored receipts that name only that id
+        # can be matched too.
         learned = [e.id for e in settled if _lacks_provider(stored.known[e.id][e.generation])]
         _merge(connection, settled, stored, change, subscriptions)
         if known := {id: stored.known[id] for id in learned}:
@@ -187,7 +193,7 @@ def save_receipts(
 def receipts_by_partition(
     connection: Connection, receipts: Collection[DeliveryReceipt]
 ) -> dict[int | None, list[DeliveryReceipt]]:
-    """Groups receipts by the partitions of their records; None has those that are not known yet."""
+    """Groups receipts by the partition of their notification's id, or None if it is unknown."""
     columns, ids = NOTIFICATIONS.c, {}
     if named := {clean(e.provider_id, MAX_TEXT) for e in receipts if e.provider_id and not e.id}:
         theirs = among(connection, columns.provider_id, named), columns.provider_id.is_not(None)
@@ -228,7 +234,8 @@ def _merge(
     news, counted, failures, replaced = [], [], [], []
     for record in _with_first_deliveries(connection, records, known):
         if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
-            # A publisher's word must not keep a record at the top of all lists, and from expiring.
+            # ``created_at`` comes from the publisher's clock. A time far in the future would keep
+            # the record at the top of all lists, and keep it from expiring.
             record = replace(record, created_at=record.changed_at)
         generations, key = known[record.id], (record.id, record.generation)
         if generations and any(_is_later_use(other, record) for other in generations.values()):
@@ -243,7 +250,7 @@ def _merge(
         if old is None or _progress(record) > _progress(old):
             generations[record.generation] = record
             news.append(record)
-        elif record.state is State.SENT and old.sent_at is None:  # its receipt has overtaken it
+        elif record.state is State.SENT and old.sent_at is None:  # its receipt arrived first
             generations[record.generation] = replace(
                 record, state=old.state, changed_at=old.changed_at, reason=old.reason, code=old.code
             )
@@ -288,9 +295,11 @@ def _with_first_deliveries(
     records: Iterable[NotificationRecord],
     known: Mapping[str, Mapping[int, NotificationRecord]],
 ) -> Iterator[NotificationRecord]:
-    """Yields the records, and also a second try's as delivered if its first try has arrived.
+    """Yields the records, each followed by a correction if its id was delivered after all.
 
-    The caller merges each record into ``known`` before it asks for the next.
+    An undelivered message may get a second try through another provider. If the first try turns out
+    to have arrived, the second try's record is yielded as delivered, because it is the id's latest.
+    The caller must merge each record into ``known`` before it asks for the next.
     """
     for record in records:
         yield record
@@ -302,7 +311,10 @@ def _with_first_deliveries(
 def _write_changes(
     connection: Connection, stored: _StoredRecords, numbers: dict[tuple[str, int], tuple[int, int]]
 ) -> None:
-    """Writes those of ``stored.known`` whose ``numbers`` have changed."""
+    """Writes the records of ``stored.known`` whose numbers differ from those that were read.
+
+    ``numbers`` has each record's ``seq`` and last change number, by id and generation.
+    """
     changed = dict.fromkeys(key[0] for key in numbers if numbers[key] != stored.numbers.get(key))
     rows, labels, outcomes, rewritten = [], [], [], set()
     with_history = []
@@ -345,7 +357,9 @@ def _was_delivered_after_all(old: NotificationRecord, new: NotificationRecord) -
 def _progress(record: NotificationRecord) -> tuple[int, datetime]:
     """Returns a sort key for how far a record has advanced.
 
-    An item ends after it was routed if it is withdrawn from its digest, or that expires.
+    The order is that of ``STATES``, with one exception. A workflow run that was collected into a
+    digest (a combined message) can still be withdrawn from it, or fail when the digest expires.
+    Those endings rank above all states.
     """
     withdrawn = record.state is State.CANCELLED and left_its_digest(record.attempts)
     expired = lacks_its_items(record) and record.kind is Kind.RUN
@@ -354,13 +368,15 @@ def _progress(record: NotificationRecord) -> tuple[int, datetime]:
 
 
 def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool:
-    """Whether ``record`` is of another notification, which has taken over the id of ``other``.
+    """Whether ``record`` is of a new notification, which has reused the id of ``other``.
 
-    That is so if it was accepted after the other's result, is no replay of it, and was granted an
-    attempt. A dead letter without an attempt may be a mere copy, which the ledger never saw.
+    That is so if it was accepted after the other's outcome, and is no replay of it. A failed
+    notification must also have made an attempt: a dead letter without one may be a mere duplicate
+    that no worker ever tried to send.
     """
     if other.state is State.FAILED and lost_send_time(other.attempts):
-        # A repeat schedules it again with its first time of acceptance, and in the same generation.
+        # ``other`` was scheduled, and then lost from Redis. Repeating its request schedules it
+        # again, with the original time of acceptance and in the same generation.
         return record.generation == other.generation and record.changed_at > other.changed_at
     # The publisher's clock may be ahead.
     accepted = min(record.created_at, record.sent_at or record.changed_at)
@@ -392,7 +408,7 @@ def delete_records(
 
 
 def delete_records_of_letters(connection: Connection, ids: Iterable[str | None]) -> None:
-    """Deletes the records that were kept for dead letters of these ids which are gone now."""
+    """Deletes the records of these ids that were kept only for dead letters that are gone now."""
     columns, letters = NOTIFICATIONS.c, DEAD_LETTERS.c
     delete_records(
         connection,

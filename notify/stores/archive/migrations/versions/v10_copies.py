@@ -1,4 +1,4 @@
-"""Schema 10: the copies (cc and bcc) of an email's record."""
+"""Migration to schema 10, which adds a column for an email's cc and bcc to its record."""
 
 import sqlalchemy as sa
 from alembic import op

@@ -1,4 +1,7 @@
-"""Schema 11: the items of the in-app inbox."""
+"""Migration to schema 11, which adds the table of the in-app inbox.
+
+Each of an inbox's three lists (current, unread and archived) gets a partial index.
+"""
 
 import sqlalchemy as sa
 from alembic import op

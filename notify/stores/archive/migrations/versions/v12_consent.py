@@ -1,6 +1,7 @@
-"""Schema 12: the history of people, preferences and suppressions; unsubscribe events.
+"""Migration to schema 12, which adds the history of people, preferences and suppressions.
 
-The archiver fills the table with the suppressions that Redis already has.
+The table starts empty, and the archiver process fills it with the suppressions that Redis already
+has. Delivery receipts also gain a flag for events that report an unsubscribe.
 """
 
 import sqlalchemy as sa

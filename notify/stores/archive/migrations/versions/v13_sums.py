@@ -1,6 +1,7 @@
-"""Schema 13: sums by application, and of the providers' failed attempts.
+"""Migration to schema 13, which adds two tables of counts over time for the console's charts.
 
-The tables start empty, so this takes no time however large the archive is.
+One counts notifications by application and state, and the other the providers' failed attempts. The
+tables start empty, so this takes no time however large the archive is.
 """
 
 import sqlalchemy as sa

@@ -1,4 +1,8 @@
-"""Schema 1: dead letters, batches, replays and erasures."""
+"""Migration to schema 1, which creates the archive's first tables.
+
+They hold dead letters (notifications that were given up), batches (bulk sends), replays of dead
+letters, and the logs of who has viewed or erased personal data.
+"""
 
 import sqlalchemy as sa
 from alembic import op
@@ -15,7 +19,7 @@ def upgrade() -> None:
         sa.Column("name", sa.String(64), primary_key=True),
         sa.Column("value", sa.BigInteger, nullable=False),
     )
-    # ``DeadLetterStore.check`` updates this row to prove that the archive can be written.
+    # Early releases update this row to prove that the archive can be written.
     op.bulk_insert(meta, [{"name": "checked_at", "value": 0}])
     _create_dead_letters()
     _create_batches()
@@ -128,7 +132,7 @@ def _create_privacy_logs() -> None:
     )
 
 
-# The conversion of schema 7 creates the following tables too.
+# The following functions are public because ``from_schema_7`` creates these tables too.
 
 
 def create_batch_rows() -> None:

@@ -1,4 +1,8 @@
-"""Schema 2: the record of every notification, receipts, callbacks and the console's actions."""
+"""Migration to schema 2, which adds a record of the outcome of every notification.
+
+It also adds the tables for the providers' delivery receipts, the outbox of status callbacks, and
+the audit log of actions in the console.
+"""
 
 import sqlalchemy as sa
 from alembic import op
@@ -24,7 +28,7 @@ def upgrade() -> None:
     _create_actions()
     _cut_wide_values(connection)
     op.create_index("dead_letters_facets", "dead_letters", _FACETS)
-    # The letters that are there get their records, so that a search finds them.
+    # The existing dead letters get records too, so that a search of the records finds them.
     last_change = add_records(connection)
     meta = sa.table("meta", sa.column("name"), sa.column("value"))
     connection.execute(sa.insert(meta).values(name="changes", value=last_change))
@@ -152,7 +156,10 @@ def _create_actions() -> None:
 
 
 def _cut_wide_values(connection: sa.Connection) -> None:
-    """Schema 1 cut these values by characters of up to four bytes: too wide for the new index."""
+    """Cuts the dead letters' indexed values to 256 bytes, so that they fit the new index.
+
+    Schema 1 limited them by characters, each of which can take up to four bytes.
+    """
     names = ("channel", "reason", "provider", "template", "code", "batch")
     letters = sa.table("dead_letters", *map(sa.column, names))
     changed = False

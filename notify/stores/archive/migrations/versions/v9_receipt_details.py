@@ -1,4 +1,8 @@
-"""Schema 9: the address and the SMS part that a receipt is about, and an SMS's number of parts."""
+"""Migration to schema 9, which says more exactly what a provider's delivery receipt is about.
+
+A receipt gains the hash of the address that it concerns, and the part of a long SMS. Both a receipt
+and a notification's record gain the SMS's number of parts.
+"""
 
 import sqlalchemy as sa
 from alembic import op

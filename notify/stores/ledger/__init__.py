@@ -1,8 +1,10 @@
-"""The state of notifications in Redis: claims, outcomes, next steps and cancellations.
+"""The ledger: the state of each notification in Redis, which keeps it from being sent twice.
 
-Start with ``ledger``. ``scripts`` has the Lua that makes each step atomic, and ``stream`` the
-records that wait for the archiver. ``partitions`` says where an id's keys are: on the one Redis, or
-on a shard of a cluster.
+It stores claims (a worker's exclusive right to send a notification), the outcome of each attempt,
+the step that follows a failure, and cancellations. Start with the module ``ledger``. ``scripts``
+has the Lua that makes each change atomic, and ``stream`` has the results that wait to be copied to
+the SQL archive. ``partitions`` says where an id's keys are: on the main Redis, or on a shard of a
+cluster.
 
 Touches Redis, through ``notify.stores.redis``.
 """

@@ -1,17 +1,24 @@
 """The HTTP API's data in Redis: a note of each accepted notification, and the keys' rate limits.
 
+The ledger (the state of notifications in Redis) gets a record of a notification only when a worker
+claims it, which means taking the exclusive right to send it. Until then, a small expiring value,
+the *note*, stands in for the record:
+
     (no note) ─reserve─► pending ─settle─► accepted ─a worker's claim─► (no note, but a record)
                             └─────settle, if publishing failed────────► (no note)
 
-A note makes the state "queued" known before any worker has seen the notification, and lets the API
-tell a repeat from a reused id at once. It only informs: what is sent is decided by the claim. Since
-the claim deletes it, notes take memory for the backlog only. A note is one string:
+A note lets a lookup report the state "queued", and lets the API tell at once whether a request is a
+repeat or reuses an id for other content. A note only informs: the claim decides what is sent. The
+claim also deletes the note, so notes take memory only for the backlog. A note is one string:
 
     pending or accepted|hash|send_at|accepted at|channel|priority|request hash|details
 
 ``details`` is a JSON array of the masked recipient, the template, the labels, the recipient's hash,
 the callback, and the offset of the ``send_at``'s time zone if it has one. The notes that 0.2 has
 stored end after the priority, and those of 0.3 and 0.4 after the labels.
+
+The module also counts each sender's notifications that ``intake.fairness`` has moved to the bulk
+queues, so that the sender's burst delays nobody else.
 """
 
 import json
@@ -39,12 +46,15 @@ from notify.stores.redis.connection import Command, SharedRedis
 
 log = logging.getLogger(__name__)
 
-# In seconds: how long an id stays reserved if its process dies, and how often Redis is tried.
+# In seconds: how long an id stays reserved if its process dies, and how often an unavailable Redis
+# is tried again.
 _PENDING_KEPT: Final = 60
 _PROBE_EVERY: Final = 0.25
-# In seconds: for how long a move counts for its sender, and for a recovery.
+# In seconds: how long a sender's count of notifications in the bulk queues is kept after its last
+# use, and how long the key of ``any_moved_key`` is kept.
 _MOVED_KEPT: Final = 300
 _ANY_MOVED_KEPT: Final = 7 * 86400
+# How far a sender's count may exceed the known length of the bulk queues.
 _UNCONFIRMED_AT_MOST: Final = 2000
 _encode: Final = reused_encoder()
 
@@ -62,17 +72,19 @@ class IdUse(StrEnum):
     CANCELLED = "cancelled"
     """The same request was accepted, and has been cancelled since."""
     LOST = "lost"
-    """The same request was accepted, and its message was lost. A new copy reopens it."""
+    """The same request was accepted, and its queued message was lost. The repeat can be sent."""
     FAILED = "failed"
     UNKNOWN = "unknown"
-    """``notify recover`` has ended the same request as failed or unknown. A new copy replaces a
-    lost dead letter."""
+    """FAILED and UNKNOWN: ``notify recover`` has ended the same request in that state. The repeat
+    is not sent, but replaces the dead letter if that was lost."""
     ROUTED = "routed"
-    """The same request was routed, and a descendant was lost. A new copy publishes that again."""
+    """The same request has finished creating other notifications, as a workflow creates messages,
+    and one of these descendants was lost. The repeat publishes the descendant again."""
     INCOMPLETE = "incomplete"
-    """The same run or broadcast has lost a descendant, and still waits or did not end as routed."""
+    """The same run (a workflow for one person) or broadcast has lost a descendant, and either still
+    waits or has ended in another state than routed."""
     CONFLICT = "conflict"
-    """The id belongs to another request, or to another time."""
+    """The id belongs to a request with other content, or with another ``send_at``."""
 
 
 _CANCELLABLE: Final = (IdUse.ACCEPTED, IdUse.CLAIMED, IdUse.LOST, IdUse.FAILED, IdUse.ROUTED)
@@ -82,8 +94,10 @@ _CANCELLABLE: Final = (IdUse.ACCEPTED, IdUse.CLAIMED, IdUse.LOST, IdUse.FAILED, 
 class Admission:
     """The HTTP API's note of a notification that no worker has claimed yet.
 
-    It holds no content, and ``recipient`` is masked. It is ``kept`` for so many seconds.
-    ``recipient`` and ``labels`` are None in the notes that 0.2 has stored.
+    It holds no content. ``recipient`` is masked, and ``recipient_key`` is the recipient's hash.
+    ``at`` is the time of acceptance, and ``kept`` is the note's lifetime in seconds.
+    ``request_hash`` identifies the request even if its template, and so its content, has changed
+    since. ``recipient`` and ``labels`` are None in the notes that 0.2 has stored.
     """
 
     id: str
@@ -115,6 +129,7 @@ class Admission:
         )
 
     def note(self, use: IdUse) -> str:
+        """Returns the string to store in Redis. ``use`` is ``PENDING`` or ``ACCEPTED``."""
         return f"{use}|{self._note_after_use}"
 
     @cached_property
@@ -132,7 +147,7 @@ class Admission:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Allowance:
-    """A key's token bucket after ``granted`` tokens were taken from it. Times are seconds."""
+    """An API key's token bucket after ``granted`` tokens were taken from it. Times are seconds."""
 
     limit: int
     window: float
@@ -148,24 +163,25 @@ class Allowance:
 def admission_keys(prefix: str, id: str) -> tuple[str, str]:
     """Returns the key of an id's note, and the key under which 0.2 stored it.
 
-    Provider state shares the old key's prefix, and an id can spell any key there. So the old key is
-    never written, and only ``scripts.NOTE_FUNCTIONS`` may read or delete it.
+    The providers' rate limits and breakers use the old key's prefix too, so an id could spell one
+    of their keys. The old key is therefore never written, and only ``scripts.NOTE_FUNCTIONS``,
+    which check its type, may read or delete it.
     """
     return f"{prefix}:note:{id}", f"{prefix}:a:{id}"
 
 
 def any_moved_key(prefix: str) -> str:
-    """Returns the key which says that the bulk queues may have normal notifications."""
+    """Returns the key that exists if notifications of normal priority may be in the bulk queues."""
     return f"{prefix}:queues:moved"
 
 
 def incomplete_key(prefix: str, id: str) -> str:
-    """Returns the key, on the main Redis, which says that a parent has lost a descendant."""
+    """Returns the main Redis's key that exists if a notification created by this id was lost."""
     return f"{prefix}:incomplete:{id}"
 
 
 def recipients_key(prefix: str, id: str) -> str:
-    """Returns the key, on the main Redis, of the further ids of an email that came by SMTP."""
+    """Returns the main Redis's key for the ids of an SMTP email's recipients after the first."""
     return f"{prefix}:further-recipients:{id}"
 
 
@@ -211,11 +227,13 @@ def record_and_note_keys(partition: Partition, id: str) -> tuple[str, ...]:
 
 
 class Admissions:
-    """Stores the notes of accepted notifications, and counts the API keys' rates. Thread-safe.
+    """Stores the notes of accepted notifications, and applies API keys' rate limits. Thread-safe.
 
-    No method raises: without Redis every id is new and no rate is limited. After a failure, calls
-    leave Redis alone until a thread in the background has reached it, so that they do not all wait
-    for a frozen server. Without a shard, only its own ids are new.
+    No method raises: while Redis is unavailable, every id counts as new and no rate is limited.
+    After a failure, calls skip Redis until a background thread has reached it again, so that
+    requests do not all wait for a frozen server. If only one shard of a cluster is down, only the
+    ids on that shard count as new. ``at_home`` keeps the notes on the main Redis even if there is a
+    cluster.
     """
 
     def __init__(
@@ -232,21 +250,24 @@ class Admissions:
 
     @property
     def may_outlast_schedules(self) -> bool:
-        """Whether the notes are on other servers than the schedules, which can be lost alone."""
+        """Whether a note can survive the loss of its scheduled notification.
+
+        That is so with a cluster, which has the notes, while the main Redis has the schedules.
+        """
         return self._partitions.cluster is not None
 
     @cached_property
     def for_test_keys(self) -> "Admissions":
-        """A separate store for test keys, whose notes must not mix with live notes."""
+        """A separate store for test API keys, whose notes must not mix with live notes."""
         return Admissions(self._redis, prefix=f"{self._prefix}:test", at_home=True)
 
     def take_tokens(
         self, name: str, count: int, *, rate: float, burst: int, as_debt: bool = False
     ) -> Allowance | None:
-        """Takes up to ``count`` tokens from an application's bucket, which holds ``burst`` and
-        gains ``rate`` a second. Returns None without Redis.
+        """Takes up to ``count`` tokens from the bucket ``name``. Returns None without Redis.
 
-        With ``as_debt``, all are granted while one is left, and the bucket owes the rest.
+        The bucket holds ``burst`` tokens, and gains ``rate`` tokens a second. With ``as_debt``, the
+        whole ``count`` is granted if at least one token is left, and the bucket owes the rest.
         """
         keys = [f"{self._prefix}:api-rate:{name}"]
         arguments = count, 1000 / rate, burst, int(as_debt)
@@ -271,7 +292,10 @@ class Admissions:
         )
 
     def reserve(self, admissions: Sequence[tuple[Admission, bool]]) -> list[IdUse]:
-        """Returns the earlier use of each id, and reserves the new ids whose flag is true."""
+        """Returns the earlier use of each id, and writes a pending note for the new ids.
+
+        Each admission is paired with a flag. If the flag is false, its id is only looked up.
+        """
         cancelled, commands = cancelled_key(self._prefix), []
         beside = () if self._partitions.cluster else (cancelled,)
         for each, wanted in admissions:
@@ -283,7 +307,8 @@ class Admissions:
         answered = self._execute(commands) or not beside
         uses = [getattr(each, "reply", IdUse.NEW) if answered else IdUse.NEW for each in commands]
 
-        # What a repeat's partition does not know.
+        # For repeats, ask the main Redis what the script could not see: cancellations if the record
+        # is on a cluster, and lost descendants.
         cancellations: dict[int, Command[bool]] = {}
         losses: dict[int, Command[int]] = {}
         for n, use in enumerate(uses):
@@ -310,7 +335,10 @@ class Admissions:
         return {id: each.reply for id, each in reads.items() if answered and each.reply}
 
     def settle(self, results: Iterable[tuple[Admission, bool]]) -> None:
-        """Marks each reserved id as accepted if the notification was stored; frees it otherwise."""
+        """Marks each reserved id as accepted if its flag is true, and frees the id otherwise.
+
+        The flag says whether the notification was published or scheduled.
+        """
         commands: list[Command[Any]] = []
         for each, stored in results:
             note = each.note(IdUse.ACCEPTED) if stored else ""
@@ -323,12 +351,15 @@ class Admissions:
         self._execute(commands)
 
     def record_recipients(self, first_id: str, seconds: float, ids: Sequence[str]) -> None:
-        """Remembers the ids of an email's further recipients, where they are not numbered."""
+        """Stores the ids for an email's other recipients, so that ``first_id`` can lead to them.
+
+        This is needed only if those ids are not numbered, and so cannot be derived from the first.
+        """
         key, kept = recipients_key(self._prefix, first_id), max(1, int(seconds))
         self._execute([Command("SADD", key, *ids), Command("EXPIRE", key, kept)])
 
     def moved(self, sender: str) -> int:
-        """How many of a sender's notifications may wait in the bulk queues; 0 without Redis."""
+        """Returns how many of a sender's notifications may be in bulk queues; 0 without Redis."""
         read: Command[str | None] = Command("GETEX", self._moved(sender), "EX", _MOVED_KEPT)
         return int(read.reply or 0) if self._execute([read]) else 0
 
@@ -343,7 +374,7 @@ class Admissions:
     def record_in_bulk(self, sender: str, count: int, *, waiting: int) -> None:
         """Adds to the count of a sender's notifications in the bulk queues.
 
-        The count is capped near ``waiting``, the number that all senders have there.
+        The count is capped a little above ``waiting``, the number of all senders' messages there.
         """
         self._execute([self._in_bulk_command(sender, count, waiting)])
 
@@ -360,7 +391,7 @@ class Admissions:
     def keep_first(self, name: str, value: str, seconds: float, *, prolong: bool = False) -> str:
         """Stores a value for ``seconds`` unless the name is taken, and returns the stored value.
 
-        With ``prolong``, the seconds of an earlier value begin anew.
+        With ``prolong``, the lifetime of an earlier value restarts at ``seconds``.
         """
         key, milliseconds = f"{self._prefix}:{name}", int(seconds * 1000)
         write: Command[Any] = Command("SET", key, value, "NX", "PX", milliseconds)
@@ -403,7 +434,7 @@ class Admissions:
         return True
 
     def _probe(self) -> None:
-        """Holds ``_probing`` until Redis takes a write."""
+        """Tries a write until Redis accepts it, and then releases ``_probing``."""
         while True:
             with suppress(LedgerUnavailable):
                 self._redis.run(scripts.PROBE, [f"{self._prefix}:probe"])

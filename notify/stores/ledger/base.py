@@ -1,4 +1,10 @@
-"""The base class that all parts of the ``Ledger`` share."""
+"""The base class that all parts of the ``Ledger`` share.
+
+The ledger is the state of every notification in Redis. Its class is assembled from several base
+classes, one for each job, such as ``ClaimSteps`` and ``OutcomeSteps``. Each of them inherits from
+``LedgerBase`` the connection to Redis and the partitions, which say on which server an id's record
+is.
+"""
 
 from typing import Any
 
@@ -9,7 +15,7 @@ from notify.stores.redis.connection import Script, SharedRedis
 
 
 class LedgerBase:
-    """The ledger's connection and partitions. ``Ledger`` explains the arguments."""
+    """Holds the ledger's connection and partitions. ``Ledger`` explains the arguments."""
 
     def __init__(
         self, redis: SharedRedis, prefix: str, replicas: int | None, max_backlog: int
@@ -22,7 +28,11 @@ class LedgerBase:
         self._cancelled = cancelled_key(prefix)
 
     def _run(self, script: Script, id: str, *arguments: Any) -> Any:
-        """Runs a script on one record and returns its reply."""
+        """Runs a Lua script and returns its reply.
+
+        The script's keys are the id's record and its partition's marker, the hash that detects lost
+        data.
+        """
         partition = self.partitions.of(id)
         keys = partition.key(id), partition.marker
         return self.partitions.run(partition, script, keys, arguments)

@@ -1,12 +1,16 @@
 """Cancellations: entries in Redis that keep notifications from being sent.
 
-RabbitMQ cannot remove single messages from a queue. So a cancelled notification stays where it is,
-and the worker that gets it archives it. The worker looks up the notification's own selectors in the
-round trip of its claim, which costs the same however many cancellations there are.
+RabbitMQ cannot remove single messages from a queue. So a cancelled notification stays in its queue,
+and the worker that gets it archives it as cancelled instead of sending it.
+
+A cancellation is stored under a *selector*, a text that says what is cancelled, such as "id
+shop:42" or "template welcome". Just before sending, a worker claims the notification, and in the
+same round trip looks up all selectors that the notification matches. That costs the same however
+many cancellations there are.
 
 A cancellation covers only what was accepted before its time, so a corrected notification with the
-same label or template is sent. Those of one selector add up in one entry, and only
-``Cancellation.covers_accepted`` decides what that covers.
+same label or template is sent. Several cancellations of one selector are merged into one entry, and
+only ``Cancellation.covers_accepted`` decides what that entry covers.
 ``stores.directory.cancellations`` describes the keys.
 """
 
@@ -47,6 +51,7 @@ from notify.stores.ledger.base import LedgerBase
 from notify.stores.ledger.digests import Member
 from notify.stores.redis.connection import Command, Script
 
+# The kinds of selector. A selector is its kind, a space and a value.
 ID: Final = "id"
 BATCH: Final = "batch"
 REPLAY: Final = "replay"
@@ -62,7 +67,11 @@ _TIMES: Final = ("before", "made_at", "scheduled_before", "revoked_before")
 
 
 class AcceptedAs(NamedTuple):
-    """When and how a notification was accepted, which decides whether a cancellation covers it."""
+    """When and how a notification was accepted, which decides whether a cancellation covers it.
+
+    ``generation`` is 1 unless the notification was sent again under its id, as by an operator's
+    replay.
+    """
 
     id: str
     labels: Mapping[str, str]
@@ -79,10 +88,12 @@ class AcceptedAs(NamedTuple):
 
     @classmethod
     def of_send_at(cls, id: str, stored_at: datetime, queued: datetime = _NOT_YET) -> "AcceptedAs":
+        """Builds the value for a notification with ``send_at``, by default not yet queued."""
         return cls(id, {SCHEDULE: id}, stored_at, queued, 1)
 
     @classmethod
     def of_item(cls, id: str, item: Member) -> "AcceptedAs":
+        """Builds the value for an item of a digest (several notifications sent as one)."""
         created_at = datetime.fromtimestamp(item.created_at, UTC)
         first_queued = datetime.fromtimestamp(item.first_queued, UTC)
         return cls(id, item.labels, created_at, first_queued, item.generation)
@@ -90,10 +101,11 @@ class AcceptedAs(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Cancellation:
-    """Cancels the notifications whose ``kind`` has this ``value``, if accepted ``before`` then.
+    """Cancels the notifications that match a selector, if they were accepted before a cutoff.
 
-    The value of a label is ``NAME=VALUE``, or ``APPLICATION:NAME=VALUE`` for one application's.
-    That of a recipient is its hash.
+    ``kind`` and ``value`` form the selector, ``before`` is the cutoff, and ``by`` says who has
+    cancelled. For a label, the value is ``NAME=VALUE``, or ``APPLICATION:NAME=VALUE`` to match only
+    one application's notifications. For a recipient, the value is the recipient's hash.
     """
 
     kind: str
@@ -124,7 +136,7 @@ class Cancellation:
     def with_expiry(self, retentions: Retentions, *due: datetime | None) -> Self:
         """Returns a copy whose ``kept_until`` outlasts the notifications that it covers.
 
-        ``due`` has the times of those that are scheduled for later.
+        ``due`` has the send times of the covered notifications that are scheduled for later.
         """
         last = max([self.before, *filter(None, due)])
         kept = GUARDS[Guard.CANCELLATIONS].lasts(retentions)
@@ -143,7 +155,9 @@ class Cancellation:
         id, labels, created_at, queued, generation = accepted
         if generation > 1:  # a replay overrules the cancellations before it
             return queued < self.before
-        # A run's message is as old as the run, and a digest's id is known before it is queued.
+        # A message that a run (a workflow for one person) has created counts from the run's
+        # creation. A digest counts from its creation too, because its id is known before it is
+        # queued.
         names_digest = self.kind == ID and kind_from_labels(id, PERSON, labels) is Kind.DIGEST
         if InternalLabels(labels).run is not None or names_digest:
             queued = min(queued, created_at)
@@ -156,7 +170,8 @@ class Cancellation:
             return True
         if REPLAY in labels:  # a replayed broadcast's run
             return False
-        # A firing that had begun goes on publishing for a moment. Its label is in UTC, too.
+        # A schedule that was firing at the cutoff goes on publishing for a moment, so compare the
+        # occurrence's planned time. Its label is in UTC too, so the texts can be compared.
         before = self.before.astimezone(UTC).isoformat()
         is_firing = self.kind == SCHEDULE and InternalLabels(labels).run is None
         planned = InternalLabels(labels).replanned or labels.get("planned", before)
@@ -169,7 +184,8 @@ class Cancellation:
     def added_to(self, earlier: "Cancellation", now: datetime) -> Self:
         """Merges this cancellation with an earlier cancellation of the same selector.
 
-        Of the earlier one, only the part after ``now`` ends.
+        The result covers what either of them covers, except that a cutoff of the earlier
+        cancellation that lies in the future is brought forward to ``now``.
         """
 
         def later(own: datetime | None, other: datetime | None) -> datetime | None:
@@ -191,7 +207,10 @@ class Cancellation:
 
     @property
     def revocation(self) -> Self | None:
-        """The part that is due to a revoked API key, which an ordinary lifting leaves in force."""
+        """The part of the cancellation that is due to a revoked API key, or None.
+
+        Lifting the cancellation in the ordinary way leaves this part in force.
+        """
         if self.revoked_before is None:
             return None
         before, by = self.revoked_before, self.revoked_by
@@ -215,7 +234,8 @@ class Cancellation:
     def from_json(cls, text: str, selector: str = "") -> Self:
         """Reads a stored cancellation.
 
-        ``selector`` is the one by which it was found. The JSON may have only its hash.
+        ``selector`` is the selector by which the entry was found. It supplies the value, because
+        the JSON may have only the value's hash.
         """
         values = json.loads(text)
         if selector:
@@ -225,12 +245,14 @@ class Cancellation:
 
 
 class CancellationSteps(LedgerBase):
-    """Stores, lists and lifts cancellations."""
+    """The methods of ``Ledger`` that store, list and lift (take back) cancellations."""
 
     def cancel(self, *cancellations: Cancellation) -> None:
         """Makes workers archive the notifications that match, instead of sending them.
 
-        Each cancellation is added to an earlier one with the same selector.
+        Each cancellation is merged with an earlier one that has the same selector. The script
+        refuses the write unless it was given the stored entry, so the merge is repeated until it
+        succeeds.
         """
         pending, lacks_replicas = [(each, each, ["", ""]) for each in cancellations], None
         while pending:
@@ -249,9 +271,10 @@ class CancellationSteps(LedgerBase):
             )
 
     def cancellations(self, *only: str) -> dict[str, Cancellation]:
-        """Returns the cancellations in force by their selectors (``only`` these), newest first.
+        """Returns the cancellations in force by their selectors, newest first.
 
-        Without ``only``, one that was restored from the archive has a hash as its value.
+        ``only`` limits the result to these selectors. Without ``only``, a cancellation that was
+        restored from the archive has a hash in place of its value.
         """
         stored: Command[list[str | None]] = Command(
             "HMGET" if only else "HVALS", self._cancelled, *stored_forms(only), read_only=True
@@ -270,14 +293,15 @@ class CancellationSteps(LedgerBase):
     ) -> None:
         """Removes a cancellation, so that the notifications that are not archived yet are sent.
 
-        ``leaving`` is a part of it that stays in force.
+        ``leaving`` is a part of the cancellation that stays in force.
         """
         self._redis.execute(self._logged(LIFT, leaving or cancellation, by, int(bool(leaving))))
 
     def conceal_cancellations(self, names: Callable[[str], bool], *, by: str) -> int:
-        """Replaces each selector that ``names`` a person with its hash, and returns their number.
+        """Replaces the selectors that name a person with their hashes, and returns their number.
 
-        The cancellations stay in force, and are still found and lifted by their selectors.
+        ``names`` returns whether a selector names the person. The cancellations stay in force, and
+        are still found and lifted by their selectors.
         """
         stored: Command[dict[str, str]] = Command("HGETALL", self._cancelled, read_only=True)
         self._redis.execute(stored)
@@ -309,6 +333,7 @@ class CancellationSteps(LedgerBase):
     def _logged(
         self, script: Script, cancellation: Cancellation, by: str, *more: str | int
     ) -> Command[Any]:
+        """Returns the call of a script that changes a cancellation, and logs the change."""
         arguments = *script_arguments(cancellation.selector, cancellation.to_json()), by, *more
         return script.command([self._cancelled, log_key(self._prefix)], arguments)
 
@@ -322,7 +347,11 @@ def _added_to_stored(cancellation: Cancellation, now: str, *stored: str) -> Canc
 def selectors(
     id: str, template: str | None, labels: Mapping[str, str], recipient_key: str = ""
 ) -> list[str]:
-    """Returns everything by which a notification can be cancelled, such as "label team=sales"."""
+    """Returns every selector that cancels a notification, such as "label team=sales".
+
+    These include the ids of its ancestors, such as the broadcast that has created it.
+    ``recipient_key`` is the recipient's hash.
+    """
     found = [f"{ID} {id}"]
     if email_id := copied_id(id):  # what cancels an email also cancels its separate copies
         found.append(f"{ID} {email_id}")
@@ -363,7 +392,11 @@ def selectors_of(notification: Notification) -> list[str]:
 
 @lru_cache(maxsize=1024)
 def tag(selector: str) -> str:
-    """Returns the hash of eight characters by which a record remembers a template or a label."""
+    """Returns a selector's *tag*: a hash of eight characters.
+
+    The ledger's record of a notification keeps its template and labels as tags, so that it can be
+    searched for by them.
+    """
     kind, _, value = selector.partition(" ")
     if kind in (BATCH, REPLAY, SCHEDULE):
         selector = f"{LABEL} {kind}={value}"
@@ -371,12 +404,12 @@ def tag(selector: str) -> str:
 
 
 def tags(own: Sequence[str]) -> str:
-    """Returns the tags for a notification's selectors."""
+    """Returns the tags of the label and template selectors in ``own``, joined into one string."""
     return "".join([tag(each) for each in own if each.startswith((LABEL, TEMPLATE))])
 
 
 def stored_forms(own: Sequence[str]) -> list[str]:
-    """Returns the fields in which Redis may have the cancellations of these selectors."""
+    """Returns the hash fields that may hold these selectors' cancellations: plain, then hashed."""
     return [*own, *map(hashed_selector, own)]
 
 

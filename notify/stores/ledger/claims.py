@@ -1,6 +1,12 @@
 """Claims: the exclusive right to send a notification, which a worker takes just before it sends.
 
-A claim whose reply was lost is given back as soon as Redis responds again.
+RabbitMQ may deliver a message more than once, so a worker sends only if the ledger (the state of
+notifications in Redis) grants it a claim. A claim is a lease for one attempt of one *generation*.
+The first send under an id is generation 1, and sending it again, as in an operator's replay, starts
+the next. If no claim is granted, the result says why, for example ``Duplicate`` or ``Busy``.
+
+If Redis's reply to a claim is lost, the worker does not send, and gives the claim back as soon as
+Redis responds again.
 """
 
 from collections.abc import Sequence
@@ -38,12 +44,17 @@ from notify.stores.redis.connection import Command, SharedRedis
 
 _encode: Final = reused_encoder()
 
+# The most cancellations that a worker caches for ``known_cancellation``.
 _MAX_MET: Final = 1000
 
 
 @dataclass(frozen=True, kw_only=True)
 class ClaimTerms:
-    """The terms on which a channel claims its notifications. Times are seconds."""
+    """A channel's settings for its claims. Times are seconds.
+
+    ``lease`` is how long a claim lasts. If no outcome is recorded by then, the worker counts as
+    dead, and it is unknown whether the provider got the message.
+    """
 
     lease: float
     retention: float
@@ -111,7 +122,10 @@ class Busy:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Unpublished:
-    """The outcome is known, but its next step may not have reached the broker."""
+    """An earlier attempt has ended, but its retry or dead letter may not have reached RabbitMQ.
+
+    The caller must publish ``step`` instead of sending.
+    """
 
     generation: int
     attempt: int
@@ -120,12 +134,15 @@ class Unpublished:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OnHold:
-    """Redis has lost people, preferences or suppressions, and they are not restored yet."""
+    """Sending must wait until data that Redis has lost, such as opt-outs, is restored."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AcceptedEarlier:
-    """The message repeats a lost original, and must be backdated to ``first_queued`` first."""
+    """The message repeats a request whose original message was lost.
+
+    The caller must give the message the original's time, ``first_queued``, and claim again.
+    """
 
     first_queued: datetime
 
@@ -134,7 +151,7 @@ Claim = Claimed | Duplicate | Stale | Conflict | Busy | Unpublished | OnHold | A
 
 
 class ClaimSteps(LedgerBase):
-    """Takes claims and gives them back, and checks whether Redis can take any."""
+    """The methods of ``Ledger`` that take and release claims, and test that Redis accepts them."""
 
     def __init__(
         self, redis: SharedRedis, prefix: str, replicas: int | None, max_backlog: int
@@ -160,11 +177,13 @@ class ClaimSteps(LedgerBase):
         """Takes the right to send through ``provider``, or returns why the caller must not send.
 
         ``owner`` is a token for this one claim; repeating the claim with it after a lost reply is
-        safe. ``redelivered`` says that the broker has handed the message out before. With
-        ``may_wait``, nothing is granted during a hold.
+        safe. ``redelivered`` says that RabbitMQ has handed the message out before. With
+        ``may_wait``, the result is ``OnHold`` instead of a claim while lost data awaits its
+        restore.
 
-        Cancellations and ``commands`` are read after the claim, never before or beside it. Whoever
-        cancels writes first and then reads the record, so one of the two always sees the other.
+        Cancellations are read, and ``commands`` executed, strictly after the claim is written.
+        Whoever cancels writes the cancellation first and then reads the record. So either the
+        worker sees the cancellation, or the canceller sees the claim.
         """
         id, notification = envelope.notification.id, envelope.notification
         partition = self.partitions.of(id)
@@ -241,7 +260,8 @@ class ClaimSteps(LedgerBase):
     def check_partition(self, id: str) -> None:
         """Raises the error that ``claim`` would raise if the id's partition is suspended.
 
-        This asks no server.
+        A worker suspends a partition (a share of the ids) while its shard of the cluster is
+        failing. This method asks no server.
         """
         if self._suspensions.causes:
             self._suspensions.check(self.partitions.of(id))
@@ -249,8 +269,9 @@ class ClaimSteps(LedgerBase):
     def known_cancellation(self, envelope: Envelope) -> Cancellation | None:
         """Returns a cancellation that covers the message, if an earlier claim has cached it.
 
-        Only then is Redis asked, to see that it has not been lifted. This lets a worker archive a
-        cancelled backlog without waiting for a provider's rate limit.
+        Redis is asked only if the cache has a match, to check that the cancellation has not been
+        lifted. This lets a worker archive a cancelled backlog without waiting for a provider's rate
+        limit.
         """
         if not self._cancellations_met:
             return None
@@ -276,8 +297,8 @@ class ClaimSteps(LedgerBase):
     def release_unanswered(self) -> None:
         """Gives back the claims that Redis may have executed after their callers gave up waiting.
 
-        A frozen server executes what it was sent when it thaws. Nothing was sent under such a
-        claim; left alone, it would end as an unknown outcome.
+        A frozen server executes the commands that it has received once it resumes. Nothing was sent
+        under such a claim, but if its lease ran out, the outcome would be recorded as unknown.
         """
         for partition in self.partitions.all:
             if partition not in self._suspensions.causes:
@@ -287,9 +308,10 @@ class ClaimSteps(LedgerBase):
                     self._suspensions.begin(partition, error)
 
     def sign_off(self) -> None:
-        """Gives back a stopping worker's unanswered claims, and removes its notes.
+        """Gives back a stopping worker's unanswered claims, and removes its ``worker_notes``.
 
-        No other worker knows that nothing was sent under them. It ignores unavailable servers.
+        No other worker knows that nothing was sent under those claims. Unavailable servers are
+        ignored.
         """
         with suppress(LedgerUnavailable):
             self.release_unanswered()
@@ -327,8 +349,7 @@ class ClaimSteps(LedgerBase):
             raise lack
 
     def _check_home(self) -> Command[list[int]]:
-        """Returns the command that checks the main Redis for lost data before a claim on a
-        cluster."""
+        """Returns the command that checks the main Redis for lost data in a cluster's claim."""
         home = self.partitions.home
         keys = home.marker, home.probe, self.restore.key
         command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.restore.known])
@@ -347,7 +368,7 @@ def lookup_details(envelope: Envelope) -> str:
 
 
 def _send_at(local_time: str) -> str:
-    """Returns a time in the person's zone as ``Admission.identity`` has it."""
+    """Converts a send time in the recipient's time zone to the form in ``Admission.identity``."""
     return str(instant_in(local_time, FIRST_ZONE).timestamp())
 
 

@@ -1,7 +1,16 @@
-"""Replaces finished records with tombstones, and deletes the tombstones that have expired.
+"""Saves memory in Redis by replacing the records of finished notifications with tombstones.
 
-Besides ``buckets``, a partition's hash ``PREFIX:compacted`` has ``until``, the second in which its
-last tombstone expires. It outlasts all buckets. The one at home has the archiver's ``cursor``.
+The ledger must remember a finished notification, so that it recognizes duplicates. Once the SQL
+archive has the details, a *tombstone* is enough: a few packed bytes, stored with others in a shared
+hash, its *bucket*. The archiver process calls this module to compact records if
+``redis.compact_after`` is set, and to delete expired tombstones. ``tombstones`` describes the
+format.
+
+Each partition of the ledger has a hash ``PREFIX:compacted``, which outlasts all its buckets:
+
+    buckets   the number of buckets
+    until     the second in which the last tombstone expires
+    cursor    only on the main Redis: how far the archiver has read the archive's changes
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -15,7 +24,7 @@ from notify.stores.ledger.tombstones import COMPACTED, TOMBSTONE_FUNCTIONS
 from notify.stores.redis.commands import Command, Script
 from notify.stores.redis.connection import SharedRedis
 
-# A script blocks the server while it runs: a few milliseconds for so many.
+# The page sizes. A script blocks the server while it runs, and a page takes a few milliseconds.
 _RECORDS_PER_SCRIPT: Final = 100
 _BUCKETS_PER_SCRIPT: Final = 50
 
@@ -70,9 +79,15 @@ end
 """
 """Lua functions for a script that writes tombstones, after it has called ``open_directory``."""
 
-# KEYS: the marker. ARGV: the prefix, 1 if the runs among the records are known to be over, then for
-# each record its id, its generation, and until which second the archive keeps it. Returns how many
-# were replaced, and then the id and the messages' suffixes of each run that needs that knowledge.
+# Replaces finished records with tombstones. It skips a record that a tombstone cannot represent, or
+# that would outlast the archive's copy. The record of a run (a workflow for one person) is replaced
+# only if the caller has checked that the run is over.
+#
+# KEYS: the partition's marker.
+# ARGV: the prefix, 1 if the runs are known to be over, then for each record its id, its generation,
+# and until which second the archive keeps it.
+# Returns the number of replaced records, and then, for each run that needs the check, its id and
+# the suffixes of its messages' ids.
 _COMPACT: Final = Script(
     TOMBSTONE_FUNCTIONS
     + "open_directory(ARGV[1])"
@@ -113,8 +128,9 @@ return reply
 """
 )
 
-# KEYS: the marker. ARGV: the prefix, the first bucket and the number of buckets.
-# Returns how many buckets there are.
+# Deletes the expired tombstones in a range of buckets, and returns the total number of buckets.
+# KEYS: the partition's marker.
+# ARGV: the prefix, the first bucket and the size of the range.
 _SWEEP: Final = Script(
     TOMBSTONE_FUNCTIONS
     + """
@@ -135,7 +151,11 @@ return buckets
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Archived:
-    """A generation whose record the archive has, and keeps ``until`` then."""
+    """A notification whose record is in the archive, which keeps it until ``until``.
+
+    ``generation`` is the number of the archived send under this id. A replay starts a new
+    generation.
+    """
 
     id: str
     generation: int
@@ -145,8 +165,8 @@ class Archived:
 class Compaction:
     """Replaces finished records with tombstones, and deletes expired tombstones.
 
-    Thread-safe. Every method raises ``LedgerUnavailable``. No write waits for replicas: a failover
-    that undoes one brings the full record back.
+    Thread-safe. Every method raises ``LedgerUnavailable``. No write waits for replicas, because a
+    failover that undoes a compaction only brings the full record back.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
@@ -156,7 +176,8 @@ class Compaction:
     def compact(self, records: Sequence[Archived]) -> int:
         """Replaces the records that are no longer needed with tombstones, and returns how many.
 
-        A record stays if it would outlast the archive's, from which its status then comes.
+        The status of a compacted notification comes from the archive. So a record stays if it would
+        outlast the archive's copy.
         """
         count, runs = self._compact(records, runs_are_over=False)
         over = self._runs_that_are_over(runs) if runs else set()
@@ -188,7 +209,8 @@ class Compaction:
     ) -> tuple[int, dict[str, list[str]]]:
         """Runs the compaction script on the records, a page at a time.
 
-        Returns how many were replaced, and the messages of each run that was left for now.
+        Returns the number of replaced records, and the message ids of each run that was skipped
+        because it is not known to be over.
         """
         count = 0
         runs: dict[str, list[str]] = {}
@@ -204,8 +226,10 @@ class Compaction:
     def _runs_that_are_over(self, runs: Mapping[str, Sequence[str]]) -> set[str]:
         """Returns the ids of the runs whose records are no longer needed.
 
-        A run's record names its messages, which cancelling and their own checks need until they
-        end. An item of a digest can still be withdrawn. A run that is over stays so.
+        ``runs`` has each run's message ids. A run's record lists these messages, and cancelling and
+        the messages' own checks need that list until all of them have ended. A run that has joined
+        a digest (a combined message) needs its record too, because it can still be withdrawn from
+        the digest. A run that is over stays over.
         """
         messages = SummaryReads(self._partitions, (id for ids in runs.values() for id in ids))
         items = {id: Command[int]("EXISTS", f"{self._prefix}:digest-of:{id}") for id in runs}

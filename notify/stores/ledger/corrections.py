@@ -1,4 +1,14 @@
-"""Changes to a record that need no claim: replays, late receipts, withdrawals and erasure."""
+"""Changes to the ledger's records that are made from outside the normal path of sending.
+
+The ledger is the state of every notification in Redis. Normally a record is changed only by the
+worker that has its claim, the exclusive right to send. The changes here need no claim:
+
+- An operator replays a dead letter, which sends a failed notification again under its id.
+- A provider's late receipt shows that a notification which counted as failed has arrived.
+- A scheduled notification is cancelled, or fails, before it has reached a queue.
+- A cancelled notification is withdrawn from its digest, which combines several into one message.
+- A person's data is erased.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -27,20 +37,23 @@ from notify.stores.redis.connection import Command
 
 
 class UnqueuedEnd(Enum):
-    """What the ledger has of a notification that was to be ended before reaching its queue."""
+    """The result of trying to end a notification that has not reached its queue."""
 
     CLAIMED = -1
-    """A worker has had it, so it was queued after all."""
+    """A worker has claimed the notification, so it was queued after all. Nothing was changed."""
     ENDED = 0
+    """The notification has ended, and nothing is left to do."""
     UNPUBLISHED = 1
-    """It has ended, and its dead letter is still to be published."""
+    """The notification has ended, and its dead letter is still to be published."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NewGeneration:
-    """A request to replay a dead letter as the generation of ``envelope``.
+    """A request to replay a dead letter. Each replay is a new *generation*: a new send of its id.
 
-    ``archived`` and ``content_hash`` are the attempt and the content's hash of the dead letter.
+    ``envelope`` is the message to publish, and has the new generation's number. ``archived`` is the
+    dead letter's attempt number, and ``content_hash`` the hash of its content before any edit.
+    ``retention`` is the number of seconds to keep the record.
     """
 
     envelope: Envelope
@@ -66,7 +79,10 @@ class ReplayResult:
 
 
 class CorrectionSteps(LedgerBase):
-    """The changes that operators, the beat and the archiver make to records without a claim."""
+    """The methods of ``Ledger`` that change a record without a claim.
+
+    They serve operators' commands, the scheduler and the archiver.
+    """
 
     def replay(self, replays: Sequence[NewGeneration]) -> list[ReplayResult]:
         """Opens a new generation for each notification, each in one atomic step."""
@@ -95,9 +111,10 @@ class CorrectionSteps(LedgerBase):
         return [command.reply for command in commands]
 
     def confirm_delivery(self, record: NotificationRecord) -> bool:
-        """Records that a dead letter has arrived after all, as a receipt says.
+        """Marks a failed notification as sent, because a provider's receipt shows its arrival.
 
-        Returns False, and changes nothing, unless that generation is the latest and is dead.
+        Returns False, and changes nothing, unless the record's generation is the latest one, and
+        has ended as dead or unknown.
         """
         provider = provider_parts(record.provider or "", record.provider_id or "")
         arguments = record.generation, provider
@@ -108,10 +125,11 @@ class CorrectionSteps(LedgerBase):
         return bool(changed.reply)
 
     def end_unqueued(self, letter: DeadLetter, request_hash: str, kept: float) -> bool:
-        """Ends a notification that never reached its queue, unless a worker has had its id.
+        """Ends a notification that never reached its queue, unless a worker has claimed its id.
 
-        A cancelled one gets a record in the archive, and no dead letter. For any other, it returns
-        True until the caller has published ``letter`` and called ``mark_published``.
+        Returns whether the caller must still publish ``letter`` and then call ``mark_published``. A
+        cancelled notification needs no dead letter, and gets a record in the archive instead. The
+        ledger keeps its record for ``kept`` seconds.
         """
         self.partitions.execute(ended := self.end_unqueued_command(letter, request_hash, kept))
         return ended.reply is UnqueuedEnd.UNPUBLISHED
@@ -158,7 +176,9 @@ class CorrectionSteps(LedgerBase):
     def withdraw(self, id: str, digest: Digest, *, even_if_closed: bool = False) -> bool:
         """Takes a cancelled item out of its digest, and returns whether it is out. Safe to repeat.
 
-        An item that has ended as routed becomes cancelled. Any other meets its cancellation itself.
+        If the item has already ended as routed, which means that it was handed to the digest, its
+        state becomes cancelled. Any other item is left to the worker that next claims it and finds
+        the cancellation.
         """
         if not self.digests.withdraw(digest.id, id, even_if_closed=even_if_closed):
             return False
@@ -201,9 +221,10 @@ class CorrectionSteps(LedgerBase):
         self.partitions.run(partition, scripts.DELETE_NOTE, admission_keys(partition.prefix, id))
 
     def cancel_erased(self, id: str) -> None:
-        """Replaces the note of an erased person's scheduled notification with a cancelled record.
+        """Cancels an erased person's scheduled notification.
 
-        The id stays used, so that a repeated request does not store the notification anew.
+        A cancelled record replaces the API's note that the notification was accepted. The id thus
+        stays used, so that a repeated request does not store the notification again.
         """
         partition = self.partitions.of(id)
         step = NextStep(do="dead", reason=Reason.CANCELLED, detail=ERASED_TEXT)
@@ -222,9 +243,10 @@ class CorrectionSteps(LedgerBase):
                 self.partitions.run(partition, scripts.RECORD_WITHDRAWN, keys, ("", ""))
 
     def erase(self, id: str) -> bool:
-        """Removes the providers' answers and ids from a record. Returns False if there is none.
+        """Removes personal data from a record, such as the providers' responses and message ids.
 
-        The copy for a second try is deleted too.
+        Returns False if there is no record. The copy of the message that ``second_tries`` keeps is
+        deleted too.
         """
         partition = self.partitions.of(id)
         erased: Command[int] = scripts.ERASE.command(record_and_note_keys(partition, id))

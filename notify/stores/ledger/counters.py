@@ -1,12 +1,15 @@
-"""The counter by which a restored or emptied Redis is recognized as being behind the archive.
+"""A counter that shows when Redis has lost data, as after a restore from an old backup or a flush.
 
-After the archive has changed, the archiver raises the counter in Redis, waits until that is
-durable, and only then stores the value in the archive. So no restart or failover leaves Redis with
-a lower value than the archive has. Traffic does not raise it, so a copy cannot catch up unnoticed.
-It follows the clock, so no value is used again after both stores were restored.
+The counter is stored both in Redis and in the archive (the SQL database). After the archive has
+changed, the archiver process raises the counter in Redis, waits until that write is durable, and
+only then stores the value in the archive. So no restart or failover leaves Redis with a lower value
+than the archive has, and a lower value proves a loss.
 
-Home's counter is in the hash of ``stores.directory.loss_watch``. A cluster's partitions have it in
-their markers.
+Ordinary traffic does not raise the counter, so a restored Redis cannot catch up unnoticed. Its
+values follow the clock, so no value is used again after both stores were restored.
+
+The main Redis, called "home", has its counter in the hash of ``stores.directory.loss_watch``. On a
+cluster, each partition of the ledger also has the counter, in its *marker* hash.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,16 +26,21 @@ from notify.stores.redis.connection import Command, Script
 
 COUNTER_FIELD: Final = "counter"
 
-# Returns -1 for a marker that a move has closed.
+# Returns the counter in the hash KEYS[1], or -1 if ``moving`` has replaced that hash by a string.
 _READ: Final = Script("""
 if redis.call('TYPE', KEYS[1])['ok'] == 'string' then return -1 end
 return tonumber(redis.call('HGET', KEYS[1], 'counter')) or 0
 """)
+# Raises the main Redis's counter, and returns the new value. Before that, it records a loss if the
+# counter is below the archive's.
+# KEYS: the hash with the counter.
 # ARGV: the archive's value
 _NEXT: Final = Script(
     WATCH_FUNCTIONS + "watch_restore(KEYS[1], '0:' .. ARGV[1]) return raise_counter(KEYS[1], 0)"
 )
-# ARGV: a field, the least value that it must have, and its new value
+# Raises a field of the hash KEYS[1], unless the field is below a minimum, so that a loss stays
+# visible.
+# ARGV: the field, the minimum, and the new value
 _RAISE: Final = Script("""
 if redis.call('TYPE', KEYS[1])['ok'] ~= 'hash' then return end
 local value = tonumber(redis.call('HGET', KEYS[1], ARGV[1])) or 0
@@ -45,8 +53,9 @@ end
 class DurableCounters:
     """Maintains the counters that show whether Redis has lost data that the archive has.
 
-    Thread-safe. Methods raise ``LedgerUnavailable``, and pass over a shard that is down.
-    ``archived`` are the rows of the archive's ``meta``, which must be read before the call.
+    Thread-safe. Methods raise ``LedgerUnavailable``, and skip a shard that is down. The argument
+    ``archived`` has the rows of the archive's table ``meta``, which hold its copies of the
+    counters. They must be read before the call.
     """
 
     def __init__(self, partitions: Partitions) -> None:
@@ -63,7 +72,7 @@ class DurableCounters:
         return [each for each, value in found.items() if value < archived[_row(each)]]
 
     def advance(self, archived: Mapping[str, int], settings: RedisSettings) -> dict[str, int]:
-        """Increases the counters, and returns the archive's new rows once they are durable."""
+        """Raises the counters, waits until that is durable, and returns the archive's new rows."""
         partitions, home = self._partitions, self._partitions.home
         value = int(partitions.run(home, _NEXT, [self._state], [archived.get(COUNTER, 0)]))
         shards, durable = [], [home]
@@ -83,7 +92,11 @@ class DurableCounters:
         return dict.fromkeys(map(_row, kept), value)
 
     def catch_up(self, restored: Iterable[Partition], archived: Mapping[str, int]) -> None:
-        """Gives a cluster's partitions the archive's values, once their markers show the loss."""
+        """Raises the counters of a cluster's restored partitions to the archive's values.
+
+        This removes the evidence of the loss, so call it only after the loss is recorded in the
+        partitions' markers.
+        """
         for each in restored:
             if each.place:
                 self._partitions.confirm(each, _raise(each, 0, archived.get(_row(each), 0)))
@@ -93,7 +106,7 @@ class DurableCounters:
             each: each.own(_READ.command([each.marker if each.place else self._state]))
             for each in places
         }
-        # Home is asked apart, because a shard that is down would keep it from being asked.
+        # Ask the main Redis in a separate call, which a failing shard cannot abort.
         for own in ([e for e in reads if not e.place], [e for e in reads if e.place]):
             if own:
                 with suppress(ShardUnavailable):
@@ -103,6 +116,7 @@ class DurableCounters:
 
 
 def _row(partition: Partition) -> str:
+    """Returns the name of a partition's counter in the archive's table ``meta``."""
     return partition_counter(partition.number) if partition.place else COUNTER
 
 

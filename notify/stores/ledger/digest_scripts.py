@@ -1,6 +1,10 @@
-"""The Lua scripts of digests.
+"""The Lua scripts with which ``digests.DigestStore`` changes digests atomically.
 
-Below the prefix, these keys expire together:
+A digest collects several notifications for one person, its *items*, and is later sent as one
+message. Items that may share a digest form a *group*. A digest is open while it takes new items,
+and is closed before it is sent. It shows only its newest items, up to a limit.
+
+A digest has these keys below the prefix, which expire together:
 
     digest:ID            a hash that describes the digest
     digest-items:ID      the newest items' ids and variables, sorted by their creation time
@@ -17,7 +21,9 @@ from typing import Final
 
 from notify.stores.redis.connection import Script
 
-# ARGV[1] is the prefix of the keys. Times are epoch microseconds, by the Redis server's clock.
+# The functions that all scripts share. In every script, ARGV[1] is the prefix of the keys, and the
+# comments below list the further arguments. Times are epoch microseconds, by the Redis server's
+# clock, but expiry times and retentions are milliseconds.
 _PRELUDE: Final = """
 local function key(kind, name) return ARGV[1] .. ':' .. kind .. ':' .. name end
 local function exact(number) return string.format('%.0f', number) end
@@ -66,8 +72,12 @@ local function stop_taking_items(id, group)
 end
 """
 
+# Returns a digest's fields. ARGV: its id
 GET: Final = Script(_PRELUDE + "return describe(ARGV[2])")
+# Returns when an item joined its digest, that digest, and whether the item was withdrawn.
+# ARGV: the item's id
 MEMBERSHIP: Final = Script(_PRELUDE + "return membership(ARGV[2])")
+# Returns the digest that takes a group's new items. ARGV: the group
 OPEN_DIGEST: Final = Script(
     _PRELUDE
     + """
@@ -76,7 +86,10 @@ return id and describe(id)
 """
 )
 
-# KEYS: the person's hash
+# Adds an item to its group's open digest, or opens a new digest, and replies like MEMBERSHIP. An
+# item joins only once. Returns nothing if the person was erased after the item was created.
+# KEYS: the hash that stores the person.
+# ARGV: see ``DigestStore.join``
 JOIN: Final = Script(
     _PRELUDE
     + """
@@ -114,6 +127,8 @@ return membership(item)
 """
 )
 
+# Records that RabbitMQ has confirmed the message that will send the digest.
+# ARGV: the digest's id, and the time if a recovery has published that message again
 MARK_PUBLISHED: Final = Script(
     _PRELUDE
     + """
@@ -125,7 +140,8 @@ end
 """
 )
 
-# Further arguments: the ids of runs, which need not be items
+# Records that the person has read these items in the inbox.
+# ARGV: the ids of notifications. An id that is in no digest is ignored.
 MARK_READ: Final = Script(
     _PRELUDE
     + """
@@ -140,6 +156,7 @@ end
 """
 )
 
+# Closes a digest, so that no more items join it, and returns it. ARGV: its id, and the retention
 CLOSE: Final = Script(
     _PRELUDE
     + """
@@ -155,7 +172,9 @@ return describe(id)
 """
 )
 
-# Returns 1 if the item is out of the digest.
+# Takes an item out of a digest, and shows the newest spare item in its place. Returns 1 if the item
+# is out.
+# ARGV: the digest's id, the item's id, and 1 to do this even if the digest is closed
 WITHDRAW: Final = Script(
     _PRELUDE
     + """
@@ -179,6 +198,8 @@ return 1
 """
 )
 
+# Forgets that an item has joined a digest, so that it can join another.
+# ARGV: the digest's id and the item's id
 RELEASE: Final = Script(
     _PRELUDE
     + """
@@ -188,7 +209,9 @@ if joined and joined[2][1] == id then redis.call('DEL', key('digest-of', item)) 
 """
 )
 
-# Further arguments: the number of the new part, and the ids of its items
+# Moves items to a new, closed digest with the id "ID-NUMBER", and returns the original digest. It
+# changes nothing unless NUMBER is the next in turn, so it is safe to repeat.
+# ARGV: ID, NUMBER, and the ids of the items
 SPLIT: Final = Script(
     _PRELUDE
     + """
@@ -222,6 +245,8 @@ return describe(id)
 """
 )
 
+# Deletes a person's digests, and returns their number.
+# ARGV: the hash of the person's id, and the id of the only digest to delete, or "" for all
 ERASE: Final = Script(
     _PRELUDE
     + """

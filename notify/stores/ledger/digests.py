@@ -1,8 +1,12 @@
-"""Digests: the items that wait in Redis to be sent to a person as one message.
+"""Stores digests in Redis: notifications that are collected to be sent to a person as one message.
 
-Joining and closing are one script each, so an item is either in a digest before it closes, or opens
-the next one. Both report how old their write is, because Redis may still lose a recent one: see
-``workflows/digests.py``. ``digest_scripts`` describes the keys.
+Each collected notification is a run (one workflow for one person), and is called an *item* of the
+digest. The digest is sent by a run of its own, which waits until the digest is due and then closes
+it. ``workflows/digests.py`` has that logic, and ``digest_scripts`` describes the keys.
+
+Joining and closing are one atomic script each, so an item either joins a digest before it closes,
+or opens the next digest. Both return the time of their write together with Redis's current time. A
+crash of Redis can lose a recent write, so the caller relies on a write only when it is old enough.
 """
 
 import json
@@ -37,7 +41,7 @@ class Digest:
     priority: str
     """The priority of the item that opened the digest."""
     count: int
-    """How many items have joined, including those beyond ``max_items``."""
+    """The number of items, including those that are not shown because of ``max_items``."""
     opened_at: datetime
     due: datetime
     closed_at: datetime | None
@@ -66,7 +70,8 @@ class DigestItem(NamedTuple):
     version: str | None
     """The version of the template against which the item was checked, if known."""
     is_secret: bool = False
-    """Whether its content must not be kept, as after a replay that has lowered its priority."""
+    """Whether the item's content must not be kept, as for an urgent item replayed at a lower
+    priority."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -89,6 +94,7 @@ class Member:
     only_unread: bool = False
     """Whether the digest omits the item once the person has read it in the inbox."""
     moved: bool = False
+    """Whether the item was moved to the bulk queues as part of a burst; see ``intake.fairness``."""
 
     @classmethod
     def of(cls, envelope: Envelope, *, only_unread: bool = False) -> Self:
@@ -115,7 +121,7 @@ class Member:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Membership:
-    """An item has been in ``digest`` since ``joined_at``, by Redis's clock."""
+    """The ``digest`` that an item has joined, and the time of joining by Redis's clock."""
 
     digest: Digest
     joined_at: datetime
@@ -159,7 +165,7 @@ class DigestStore:
         return self.memberships([item_id]).get(item_id)
 
     def memberships(self, item_ids: Iterable[str]) -> dict[str, Membership]:
-        """Like ``membership``, for those that have one, in one round trip."""
+        """Returns the memberships of the items that have one, by item id, in one round trip."""
         reads = {
             id: scripts.MEMBERSHIP.command((), (self._prefix, id), _read_membership)
             for id in item_ids
@@ -181,7 +187,8 @@ class DigestStore:
     def contents(self, id: str, without: Collection[str] = ()) -> list[DigestItem]:
         """Returns the items that a digest shows, with ids and template versions, oldest first.
 
-        Spare items replace the items named in ``without``.
+        The items whose ids are in ``without`` are left out, and older spare items take their
+        places.
         """
         items = self._entries(f"{self._prefix}:digest-items:{id}")
         if any(each in without for each in items):
@@ -215,9 +222,9 @@ class DigestStore:
             yield {item: Member.from_json(text) for item, text in found.items()}
 
     def all_members(self, digest: Digest) -> Iterator[Mapping[str, Member]]:
-        """Yields pages of item metadata, including defaults for the items that 0.3 has stored.
+        """Like ``members``, but also yields default metadata for the items that 0.3 has stored.
 
-        That release kept only their ids.
+        That release kept only the items' ids.
         """
         known = set[str]()
         for page in self.members(digest.id):
@@ -230,7 +237,7 @@ class DigestStore:
         yield dict.fromkeys(shown.keys() - known, Member(created_at=opened, first_queued=opened))
 
     def withdrawn(self, id: str) -> set[str]:
-        """Returns the ids of the items that were taken out. They are still among its members."""
+        """Returns the ids of a digest's withdrawn items. ``members`` still yields them too."""
         return self._ids(f"{self._prefix}:digest-withdrawn:{id}")
 
     def already_read(self, id: str) -> set[str]:
@@ -268,8 +275,9 @@ class DigestStore:
     ) -> Membership | None:
         """Adds an item to its group's open digest, unless the item is in a digest already.
 
-        If no digest is open, or only the one named by ``avoid``, the item opens ``new_id``, which
-        is ``due`` then. Returns None if the person was erased after the item was created.
+        If no digest is open, or the open digest's id is ``avoid``, a new digest is opened with the
+        id ``new_id``, the time ``due`` and the ``route`` (see ``Digest.route``). Returns None if
+        the person was erased after the item was created.
         """
         person = person_key(item.recipient)
         arguments = (
@@ -284,7 +292,7 @@ class DigestStore:
         return joined.reply
 
     def mark_published(self, id: str, *, resumed_at: datetime | None = None) -> None:
-        """Notes that RabbitMQ has confirmed the digest's run, so that no item publishes a copy."""
+        """Records that RabbitMQ has the digest's run, so that no item publishes it again."""
         self._redis.run(
             scripts.MARK_PUBLISHED, (), (self._prefix, id, micros(resumed_at) if resumed_at else "")
         )
@@ -295,7 +303,7 @@ class DigestStore:
         self._replication.confirm(self._prefix, marked)
 
     def close(self, id: str, *, retention: float) -> Digest | None:
-        """Makes the list of items final. Repeating it changes nothing."""
+        """Closes a digest, so that no more items join it, and returns it. Safe to repeat."""
         closed = scripts.CLOSE.command((), (self._prefix, id, int(retention * 1000)), _read_digest)
         self._replication.confirm(self._prefix, closed)
         return closed.reply
@@ -313,9 +321,10 @@ class DigestStore:
         self._replication.confirm(self._prefix, released)
 
     def split(self, digest: Digest, item_ids: Sequence[str]) -> Digest | None:
-        """Moves items of a closed digest to a new one, which becomes the last of its ``parts``.
+        """Moves items of a closed digest to a new digest, which becomes the last of its ``parts``.
 
-        Both count as closed now. Nothing happens if it has been split since it was read.
+        Returns the original digest. Both digests get the current time as their ``closed_at``.
+        Nothing changes if the digest has been split since the caller read it.
         """
         arguments = self._prefix, digest.id, digest.splits + 1, *item_ids
         split = scripts.SPLIT.command((), arguments, _read_digest)
@@ -323,14 +332,16 @@ class DigestStore:
         return split.reply
 
     def erase(self, person: str, *, only: str = "") -> int:
-        """Removes a person's digests, or ``only`` one, with their items, and returns their
-        number."""
+        """Deletes a person's digests with their items, and returns the number of digests.
+
+        With ``only``, just the digest with that id is deleted.
+        """
         erased = scripts.ERASE.command((), (self._prefix, person, only), int)
         self._replication.confirm(self._prefix, erased)
         return erased.reply
 
     def _entries(self, key: str) -> dict[str, str]:
-        """The JSON of the variables in a sorted set of items, by their ids."""
+        """Reads a sorted set of items, and returns each item's variables as JSON, by item id."""
         stored: Command[list[str]] = Command("ZRANGE", key, 0, -1)
         self._redis.execute(stored)
         return dict(each.split(" ", 1) for each in stored.reply)

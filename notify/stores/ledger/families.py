@@ -1,10 +1,15 @@
-"""Records which parents have lost a descendant, so that a repeated request can restore it.
+"""Records which requests have lost a notification that they created, so that it can be rebuilt.
+
+One request can create a family of notifications. For example, a broadcast creates a run (one
+workflow for one person) for each member of its audience, and each run creates messages. If
+``notify recover`` finds that such a descendant was lost, it marks the ancestors as *incomplete*.
+When the application repeats the request, the marks show that there is something to rebuild.
 
     PREFIX:incomplete:ID            exists for each ancestor of a lost notification
-    PREFIX:incomplete-members:ID    a broadcast's members who have lost something, by their hashes
+    PREFIX:incomplete-members:ID    the hashes of a broadcast's members who have lost something
 
-Both are at home, and stay until they expire. Only a descendant's own record says whether it is
-still lost.
+Both keys are on the main Redis even if there is a cluster, and stay until they expire. So only a
+descendant's own record says whether it is still lost.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -16,9 +21,12 @@ from notify.stores.ledger.scripts import RecordField
 from notify.stores.redis.connection import Command, Script
 
 UNKNOWN_MEMBER: Final = ""
+"""An entry in a broadcast's set of members which says that the set does not name all of them."""
 
-# 0.5 and earlier marked a broadcast without naming its members.
-# KEYS: the members and the mark. ARGV: milliseconds to keep them, and members
+# Adds members to a broadcast's set. 0.5 and earlier marked a broadcast without naming its members,
+# so a mark without a set adds ``UNKNOWN_MEMBER`` too.
+# KEYS: the set and the mark.
+# ARGV: milliseconds to keep the set, and the members
 _ADD_MEMBERS: Final = Script(f"""
 if redis.call('EXISTS', KEYS[1]) < redis.call('EXISTS', KEYS[2]) then
   redis.call('ZADD', KEYS[1], 0, '{UNKNOWN_MEMBER}')
@@ -27,7 +35,7 @@ for n = 2, #ARGV do redis.call('ZADD', KEYS[1], 0, ARGV[n]) end
 redis.call('PEXPIRE', KEYS[1], ARGV[1])
 """)
 
-# KEYS: a record
+# Stores the current time as the time of the latest repeat, if the record KEYS[1] is dead.
 _MARK_REPEATED: Final = Script(f"""
 if redis.pcall('HGET', KEYS[1], '{RecordField.STATE}') == 'dead' then
   local time = redis.call('TIME')
@@ -38,10 +46,13 @@ end
 
 
 class FamilyNotes(LedgerBase):
+    """The methods of ``Ledger`` that track which parents have lost a descendant."""
+
     def add_incomplete_members(self, members: Mapping[str, Collection[str]], kept: float) -> None:
         """Records, by broadcast id, the members whose runs or messages were lost.
 
-        Call this before ``mark_incomplete`` marks the broadcasts.
+        They are kept for ``kept`` seconds. Call this before ``Ledger.mark_incomplete`` marks the
+        broadcasts.
         """
         for id, own in members.items():
             keys = self._members_key(id), incomplete_key(self._prefix, id)
@@ -57,7 +68,11 @@ class FamilyNotes(LedgerBase):
         return {id for id, mark in zip(ids, marks.reply, strict=True) if mark}
 
     def incomplete_members(self, id: str, after: str, limit: int) -> list[str] | None:
-        """Returns a page of the broadcast's members with a loss, or None if some are unknown."""
+        """Returns up to ``limit`` of the broadcast's members with a loss, from ``after`` on.
+
+        The members are hashes, and ``after`` itself is excluded. Returns None if Redis does not
+        have the complete list of those members.
+        """
         key = self._members_key(id)
         first: Command[list[str]] = Command("ZRANGE", key, 0, 0, read_only=True)
         page: Command[list[str]] = Command(

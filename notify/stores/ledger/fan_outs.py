@@ -1,11 +1,14 @@
-"""``PREFIX:fan-out:ID``: the progress of a broadcast, as JSON.
+"""Stores the progress of each broadcast in Redis, as JSON under ``PREFIX:fan-out:ID``.
 
-The broadcast's own message carries its progress too, which survives a loss of Redis. This copy is
-for lookups, and is the newer one if a worker has died before it published that message.
+A broadcast *fans out*: page by page, it publishes a run (one workflow for one person) for each
+member of its audience. The broadcast's own message in RabbitMQ carries the progress too, and
+survives a loss of Redis. The copy here serves lookups, and is the newer of the two if a worker has
+died before it published that message.
 
-It also has the ``recent`` members' keys, and when they were published. No other store knows a run
-before its claim, so a recovery needs them. A broadcast queues up behind its own page, which means
-that earlier runs have been claimed.
+The JSON's field ``recent`` lists the members whose runs were published last. No other store knows a
+run until a worker has claimed it, so ``notify recover`` needs that list to find lost runs. Older
+members need not be listed: the broadcast's message queues up behind the page that it has just
+published, so the runs of earlier pages have been claimed.
 """
 
 import json
@@ -21,11 +24,14 @@ from notify.stores.ledger.scripts import RecordField
 from notify.stores.redis.commands import Command, Script
 from notify.stores.redis.connection import SharedRedis
 
+# A member's key is the hash of the person's id. ``recent`` joins such keys without a separator.
 _KEY_LENGTH: Final = 32
 _RECENT_MEMBERS: Final = 750
 
-# A broadcast that advances is no poison, however many workers have died during its earlier pages.
-# KEYS: the progress and the broadcast's record. ARGV: the JSON, the seconds to keep it, new keys.
+# Stores the progress, and appends the new members' keys to ``recent``. It also resets the count of
+# workers that died on this broadcast, because a broadcast that advances is not a poison message.
+# KEYS: the progress and the broadcast's record in the ledger.
+# ARGV: the JSON, the seconds to keep it, and the new members' keys.
 _ADVANCE: Final = Script(f"""
 local progress, before = cjson.decode(ARGV[1]), cjson.decode(redis.call('GET', KEYS[1]) or '{{}}')
 progress.recent = string.sub((before.recent or '') .. ARGV[3], -{_RECENT_MEMBERS * _KEY_LENGTH})
@@ -39,7 +45,10 @@ end
 
 
 class RecentMembers(NamedTuple):
-    """The keys of the members whose runs were published last, in order, and when that was."""
+    """The sorted keys of the members whose runs were published last, and the time of the last page.
+
+    ``audience`` is an upper bound of the audience's size when the broadcast began.
+    """
 
     keys: list[str]
     at: datetime
@@ -59,7 +68,7 @@ class FanOuts:
     def recent(self, id: str) -> RecentMembers | None:
         """Returns the members whose runs a broadcast has published most recently.
 
-        Returns None if 0.4 has published the last page.
+        Returns None if no members are stored, as when release 0.4 has published the last page.
         """
         if not (text := (stored := self._read(id)).get("recent")):
             return None
@@ -75,6 +84,10 @@ class FanOuts:
     def advance(
         self, id: str, progress: FanOutProgress, *, keep: float, members: Iterable[str] = ()
     ) -> None:
+        """Stores a broadcast's progress for ``keep`` seconds.
+
+        ``members`` are the keys of the members whose runs have just been published.
+        """
         partition = self._partitions.of(id)
         keys = _key(partition, id), partition.key(id)
         arguments = json.dumps(asdict(progress)), max(1, int(keep)), "".join(members)

@@ -1,4 +1,12 @@
-"""The condition of the ledger and its servers: lost keys, memory, replicas and settings."""
+"""Reports the condition of the ledger and its Redis servers, and checks the servers' settings.
+
+The ledger is the state of every notification. If Redis loses part of it, notifications can be sent
+twice. ``read_health`` reports lost keys, memory and replicas for the doctor, the metrics and the
+status commands. ``check_servers`` verifies that Redis persists its data and evicts nothing.
+
+The ledger is either on the main Redis ("home"), or divided into partitions on the shards of a
+cluster. Each partition has a *marker*, a hash that records since when no key has been lost.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -49,13 +57,14 @@ class ShardHealth:
 class LedgerHealth:
     """Whether the ledger has lost keys, and how full its server is.
 
-    At most ``at_risk`` deliveries since ``intact_since`` repeated one whose record was lost.
-    ``keys`` counts the whole database, ``evicted`` the keys that the server has dropped since it
-    started. ``backlog`` records wait for the archiver, and ``dropped`` ones never reached it.
+    No key was lost since ``intact_since``. ``at_risk`` counts the sends that may have been
+    duplicates, because their messages are older than a loss. ``keys`` counts the whole database,
+    and ``evicted`` the keys that the server has dropped since it started. ``backlog`` counts the
+    results that wait to be copied to the SQL archive, and ``dropped`` those that never reached it.
     A statistic that the server does not report is 0.
 
-    With a cluster, the server is that of ``redis.url``, and the rest covers the ``shards`` that
-    answer.
+    With a cluster, the server's statistics are those of the main Redis (``redis.url``), and the
+    ledger's statistics cover the ``shards`` that answer.
     """
 
     intact_since: datetime | None
@@ -97,8 +106,8 @@ class ServerNeeds:
 def read_health(partitions: Partitions, replicas: int | None, report: LossReport) -> LedgerHealth:
     """Reads the health of the ledger and of each shard.
 
-    A shard that is down or has fewer than ``replicas`` is reported in the result. Raises
-    ``LedgerUnavailable`` for the main Redis.
+    A shard that is down, or has fewer replicas than ``replicas``, is reported in the result. If the
+    main Redis is unavailable, this raises ``LedgerUnavailable``.
     """
     home = partitions.home
     if not partitions.cluster:
@@ -163,8 +172,8 @@ def _server_health(
 def check_servers(partitions: Partitions, needs: ServerNeeds) -> list[str]:
     """Returns the problems with the servers' settings. Raises ``LedgerUnavailable``.
 
-    A process must be able to start while a shard is down or lacks its replicas, so such a shard
-    counts only if there is no other.
+    A process must be able to start while a shard is down or lacks its replicas. So an unavailable
+    shard raises an error only if all shards are unavailable.
     """
 
     def check_home(server: SharedRedis) -> list[str]:

@@ -1,7 +1,13 @@
-"""``latest-code:HASH``: when the newest login code was created that a provider has accepted.
+"""Remembers when each phone number's newest login code was created, so that no older one follows.
 
-Applications usually take only their newest code, so no second try may follow with an older one.
-Codes compete if they have the same number, template, application and tenant, on whichever channel.
+If a provider reports a message as undelivered, Notify may send it again through another provider,
+which is called a second try. Applications usually accept only their newest code, so a second try
+with an older code would only mislead the recipient. Before a second try, the worker therefore
+checks whether a provider has accepted a newer code.
+
+The key ``latest-code:HASH`` has the creation time of the newest accepted code, and not the code
+itself. Codes replace each other if they have the same phone number, template, application and
+tenant, on whichever channel.
 """
 
 import hashlib
@@ -15,6 +21,8 @@ from notify.core.time.times import micros
 from notify.formats.recipients import hash_recipient
 from notify.stores.redis.connection import Command, Script
 
+# Stores a code's creation time, unless a later time is stored.
+# ARGV: that time, and seconds to keep it
 _RECORD: Final = Script("""
 if tonumber(ARGV[1]) >= (tonumber(redis.call('GET', KEYS[1])) or 0) then
   redis.call('SET', KEYS[1], ARGV[1], 'EX', ARGV[2])
@@ -23,18 +31,21 @@ end
 
 
 class LatestCodes:
-    """Makes the commands for a claim's or an outcome's round trip."""
+    """Builds the Redis commands, which workers send along with a claim or an attempt's outcome."""
 
     def __init__(self, prefix: str) -> None:
         self._prefix = prefix
 
     def record_command(self, code: Notification) -> Command[None]:
-        """Notes that a provider has accepted this code. Every older one expires before the note."""
+        """Returns the command which records that a provider has accepted this code.
+
+        The key is kept for the longest lifetime of a code, so it outlasts every older code.
+        """
         kept = int(LONGEST_CODE.total_seconds())
         return _RECORD.command([self._key(code)], [micros(code.created_at), kept])
 
     def is_replaced_command(self, code: Notification) -> Command[bool]:
-        """Reads whether a provider has accepted a code that was created after this one."""
+        """Returns the command that reads whether a provider has accepted a newer code."""
         created = micros(code.created_at)
         return Command(
             "GET", self._key(code), parse=lambda latest: int(latest or 0) > created, read_only=True
@@ -42,7 +53,8 @@ class LatestCodes:
 
     def _key(self, code: Notification) -> str:
         application, colon, _ = code.id.partition(":")
-        # The id of a run's message has a colon even without an application.
+        # An id normally begins with "APPLICATION:". The id of a message that a workflow has created
+        # has a colon even without an application, so use the id of the workflow's run instead.
         if (run := InternalLabels(code.labels).run) is not None:
             application, colon, _ = run.partition(":")
         number = hash_recipient("sms", code.recipient)

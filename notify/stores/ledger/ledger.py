@@ -1,8 +1,11 @@
-"""The ledger: records which worker may send a notification now, and each attempt's outcome.
+"""The ledger: Redis's record of which worker may send a notification, and of each outcome.
 
-A worker calls ``claim`` just before it sends, and ``record_sent`` or ``record_next_step`` with the
-outcome. Each of the ledger's jobs has a module with one base class of ``Ledger``, and none of these
-classes calls another. This module joins them, and checks the servers.
+RabbitMQ may deliver a message more than once, and the ledger keeps it from being sent more than
+once. Just before it sends, a worker calls ``claim`` to get the exclusive right to do so. Afterwards
+it calls ``record_sent``, or ``record_next_step`` after a failure.
+
+Each of the ledger's jobs has its own module with one base class of ``Ledger``, and none of these
+classes calls another. This module combines them, and adds the checks of the Redis servers.
 """
 
 from collections.abc import Sequence
@@ -43,12 +46,13 @@ class Ledger(
 ):
     """The records of all notifications. Thread-safe. Every method raises ``LedgerUnavailable``.
 
-    A method that takes ``commands`` executes them after its own step, in the same round trip. On a
-    cluster, those for home follow in a second one.
-    ``replicas`` must have a claim or an outcome before it counts; None means one, if the server
-    has any. ``durability`` and ``assume_noeviction`` are the settings of those names.
+    A method that takes ``commands`` executes these Redis commands after its own script, in the same
+    round trip. On a cluster, the commands for the main Redis follow in a second round trip.
 
-    At most about ``max_backlog`` records wait for the archiver; with 0 none is written.
+    ``replicas`` is the number of replicas that must acknowledge a claim or an outcome; None means
+    one, if the server has any. ``durability`` and ``assume_noeviction`` are the settings of those
+    names. About ``max_backlog`` results at most wait in Redis to be copied to the SQL archive; with
+    0, no results are written for the archive.
     """
 
     def __init__(
@@ -73,9 +77,10 @@ class Ledger(
         self._needs = ServerNeeds(file=durability == "disk", known_policy=not assume_noeviction)
 
     def mark(self) -> None:
-        """Creates the marker that reveals lost keys; a later call changes nothing.
+        """Creates each partition's marker, the hash that reveals lost keys. Safe to repeat.
 
-        It is called when the topology is declared, because no notification can be older than that.
+        A message that is older than the marker may have lost its record. So this is called when
+        RabbitMQ's queues are declared, because no notification can be older than the queues.
         """
         if self.partitions.cluster:
             self._redis.execute(self._check_home())
@@ -92,14 +97,14 @@ class Ledger(
             raise errors[0]
 
     def health(self) -> LedgerHealth:
-        """Whether keys were lost, and how full the servers are. It reports a shard that is down."""
+        """Returns whether keys were lost, how full the servers are, and which shards are down."""
         return read_health(self.partitions, self._replicas, self.restore.loss_report())
 
     def check(self) -> list[str]:
         """Returns the problems with the servers' settings: Redis must persist, and must not evict.
 
-        A managed server lacks its replica after each failover. That passes, so it raises
-        ``LedgerUnavailable`` instead.
+        A managed server lacks its replica for a while after each failover. That problem is
+        temporary, so it raises ``LedgerUnavailable`` instead of being returned.
         """
         return check_servers(self.partitions, self._needs)
 

@@ -1,21 +1,24 @@
-"""Moves the ledger from the main Redis ("home") to a cluster, or back.
+"""Moves the ledger from the main Redis ("home") to a cluster, or back, for ``notify ledger move``.
 
-A move can be killed at any point, and repeated.
+The ledger is the state of every notification. It is divided into partitions, one at home or sixteen
+on a cluster, and each partition has a hash called its *marker*. A move can be killed at any point,
+and repeated.
 
-A side is closed by putting a string in the place of its markers. The claim of every release
-increments the marker, so it fails there, and so does every script that would take a missing record
-for an unknown id. Home's marker says where the ledger is, and changing it commits the move:
+While keys are copied, both sides are *closed*: their markers are replaced by strings. In every
+release, a worker increments the marker before it sends, so it fails on a closed side. So does every
+script that would mistake a missing record for an unknown id. The marker at home says where the
+ledger is, and changing that marker commits the move:
 
     a hash            at home
-    moving|ORIGIN     nowhere; ORIGIN is "home" or "cluster", and has all of it
-    cluster|TIME      on the cluster, whose claims check this at home
+    moving|ORIGIN     closed on both sides; ORIGIN, "home" or "cluster", still has all the data
+    cluster|TIME      on the cluster; workers check this marker before each send
 
-Both sides are closed while keys are copied, and the source is deleted only after the commit. Until
-it is, ``PREFIX:closed`` keeps the fields of each marker.
+The source is deleted only after the commit. Until then, ``PREFIX:closed`` keeps the former fields
+of each marker.
 
 Values are copied with ordinary commands, because the servers' versions may differ. No record is
-ever overwritten, except by one that says "sent". So a repeated page changes nothing, and a move
-loses nothing even if both sides have been in use.
+ever overwritten, except by a record that says "sent". So copying a page again changes nothing, and
+a move loses nothing even if both sides have been in use.
 """
 
 import json
@@ -44,18 +47,21 @@ HOME: Final = "home"
 CLUSTER: Final = "cluster"
 MOVING: Final = "moving"
 
-# The families of keys that end with an id, and what each becomes. "a" has the notes that 0.2 has
-# stored, which are strings, among the hashes of providers.
+# A key's *family* is the word after the partition's prefix. This maps each family whose keys end
+# with a notification's id to its family on the target. Under "a", 0.2 has stored the API's notes of
+# accepted notifications. Only the strings there are notes; the other keys belong to providers.
 _OF_IDS: Final = {each: each for each in ("n", "note", "run", "fan-out", "again")} | {"a": "note"}
 _LOCK_SECONDS: Final = 30
 _KEYS_PER_SCRIPT: Final = 100
 
-# KEYS: the marker. Returns its text; "home" for a hash.
+# Returns the text of the marker KEYS[1], or "home" if the marker is a hash.
 _STATE: Final = Script("""
 return redis.call('TYPE', KEYS[1])['ok'] == 'hash' and 'home' or redis.call('GET', KEYS[1])
 """)
 
-# KEYS: the marker and its copy. ARGV: the text, and 1 if this side is the origin.
+# Closes a partition: saves its marker under another key, and puts a string in its place.
+# KEYS: the marker, and the key for the copy.
+# ARGV: the string, and 1 if this side is the origin.
 _CLOSE: Final = Script(f"""
 if redis.call('TYPE', KEYS[1])['ok'] == 'hash' then redis.call('RENAME', KEYS[1], KEYS[2]) end
 redis.call('HSETNX', KEYS[2], '{MarkerField.STEPS}', 1)
@@ -68,10 +74,12 @@ end
 redis.call('SET', KEYS[1], ARGV[1])
 """)
 
-# KEYS: the marker. ARGV: its fields and their values.
+# Opens a partition by making its marker a hash again.
+# KEYS: the marker.
+# ARGV: its fields and values.
 _OPEN: Final = Script("redis.call('DEL', KEYS[1]) redis.call('HSET', KEYS[1], unpack(ARGV))")
 
-# Returns the milliseconds left and the value of each key; no value for one that does not count.
+# Returns each key's time to live in milliseconds and its value, if that is a string or a hash.
 _EXPORT: Final = Script("""
 local found = {}
 for i, key in ipairs(KEYS) do
@@ -82,6 +90,8 @@ end
 return found
 """)
 
+# Writes each key that does not exist yet. A string, which is a finished record, also replaces a
+# hash, which is an unfinished one.
 # ARGV: the JSON of what _EXPORT has returned for each key.
 _IMPORT: Final = Script("""
 for i, key in ipairs(KEYS) do
@@ -98,7 +108,8 @@ for i, key in ipairs(KEYS) do
 end
 """)
 
-# KEYS: a bucket. Returns each tombstone in hexadecimal: its field, a byte of padding, its value.
+# Returns each tombstone (a compacted record, see ``tombstones``) of the hash KEYS[1] in
+# hexadecimal: its field, a byte of padding, and its value.
 _EXPORT_TOMBSTONES: Final = Script(
     TOMBSTONE_FUNCTIONS
     + """
@@ -108,7 +119,9 @@ return found
 """
 )
 
-# KEYS: the marker. ARGV: the prefix, and the tombstones.
+# Stores the tombstones that have not expired.
+# KEYS: the marker.
+# ARGV: the prefix, and the tombstones.
 _IMPORT_TOMBSTONES: Final = Script(
     TOMBSTONE_FUNCTIONS
     + "open_directory(ARGV[1], true)"
@@ -122,14 +135,15 @@ end
 """
 )
 
-# ARGV: "a" if the keys have the family of that name.
+# Deletes the keys. ARGV: their family. In the family "a", only strings are deleted.
 _DELETE: Final = Script("""
 for _, key in ipairs(KEYS) do
   if ARGV[1] ~= 'a' or redis.call('TYPE', key)['ok'] == 'string' then redis.call('UNLINK', key) end
 end
 """)
 
-# ARGV: the holder, and the seconds; 0 to give the lock up. Returns whether it was the holder's.
+# Extends the lock KEYS[1] if the caller still holds it, and returns whether it does.
+# ARGV: the holder's token, and the seconds; 0 releases the lock.
 _RENEW: Final = Script("""
 return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('EXPIRE', KEYS[1], ARGV[2])
 """)
@@ -138,9 +152,11 @@ return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('EXPIRE', KEYS[1], A
 class LedgerMove:
     """Moves the ledger's keys between the main Redis and a cluster.
 
-    Methods raise ``LedgerUnavailable``, after which the move can be repeated. ``drain`` must take
-    all records out of a stream, and call its second argument after each batch, which renews the
-    lock. ``on_copied`` gets the number of each page's keys and tombstones.
+    Methods raise ``LedgerUnavailable``, after which the move can be repeated.
+
+    The results that wait for the SQL archive are not copied, so ``drain`` must take them all out of
+    the stream that it is given. After each batch it must call its second argument, which renews the
+    move's lock. ``on_copied`` is called with the number of keys or tombstones in each page.
     """
 
     def __init__(
@@ -220,7 +236,7 @@ class LedgerMove:
     def _close(self, origin: str) -> None:
         """Closes the ledger on both sides, so that no script uses it during the copy.
 
-        Home comes first, and durably: from then on, no claim counts on either side.
+        Home is closed first, and durably. From then on, no worker may send, whichever side it uses.
         """
         for side, name, text in (
             (self._home, HOME, f"{MOVING}|{origin}"),
@@ -334,7 +350,8 @@ class LedgerMove:
         def look(partition: Partition) -> tuple[Any, ...]:
             def ask(server: SharedRedis) -> tuple[Any, ...]:
                 client: Any = server.client
-                # A server refuses this while their slot moves, because one of the keys is missing.
+                # The second key never exists. A server refuses a command with a missing key among
+                # several while their slot is being migrated, which reveals the migration.
                 found = client.exists(_closed(partition), f"{partition.prefix}:")
                 return client.info("server").get("run_id"), found
 

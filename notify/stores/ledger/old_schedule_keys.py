@@ -1,4 +1,10 @@
-"""The keys of the schedules of release 0.1, which ``upgrade`` converts and workers consult."""
+"""Names and helpers for taking over the schedules that release 0.1 has stored in Redis.
+
+``maintenance.upgrade`` converts those schedules. Messages that the scheduler of 0.1 has published
+may still wait in a queue, so the upgrade also records what was published. A worker that gets such
+an old message checks it against that record or its schedule (``worker.old_messages``). Both sides
+use the key names and the signature of the content that are defined here.
+"""
 
 import hashlib
 import json
@@ -8,18 +14,25 @@ from typing import Any, Final
 
 # These keys follow the prefix of the schedules, ``PREFIX:beat:``.
 BOOKKEEPING: Final = (":form", ":names", ":quarantine", ":reasons", ":stamp", ":truth", ":versions")
-"""Only 0.1 writes these. While one exists, its schedules have not been taken over."""
+"""Keys that only 0.1 writes. While any of them exists, its schedules have not been converted."""
 PUBLISHED: Final = ":published-by-4202b41"
-"""A hash of what its beat published, and may still wait in a queue. An occurrence's id has the
-``signature`` of its content, and a batch's name has the number of its last published row."""
+"""The key of a hash that lists what 0.1's scheduler has published, and may still be in a queue.
+
+For an occurrence (one firing of a schedule), the field is its id and the value is the ``signature``
+of its content. For a batch, the field is its name and the value is the number of its last published
+row.
+"""
 
 _CONTENT: Final = ("subject", "body", "html", "data")
 _GSM_ASCII: Final = re.compile(r"[\n\r -_a-~]*")
 
 
 def signature(schedule: Mapping[str, Any]) -> str:
-    """Returns the names of the fields that each occurrence shares with its schedule, and a hash of
-    their values. Templates and transliteration make other content, so that is left out."""
+    """Returns "NAMES:HASH" for the fields that every notification of a schedule copies from it.
+
+    The content is left out if the schedule has a template, or is an SMS that may be transliterated,
+    because the notification's content then differs from the schedule's.
+    """
     names = ["channel", "recipient"]
     if "template" not in schedule:
         names += [name for name in _CONTENT if schedule.get(name)]
@@ -29,7 +42,7 @@ def signature(schedule: Mapping[str, Any]) -> str:
 
 
 def has_signature(notification: Mapping[str, Any], expected: str) -> bool:
-    """Whether a notification's JSON form fits a ``signature``. Any fits the empty one."""
+    """Whether a notification's JSON form matches a ``signature``. An empty one always matches."""
     names, _, hashed = expected.partition(":")
     return not expected or _hash(notification, names.split(",")) == hashed
 

@@ -1,7 +1,13 @@
-"""Records the outcome of an attempt.
+"""Records in the ledger (the state of notifications in Redis) how an attempt to send has ended.
 
-A next step counts as unpublished until ``mark_published``: if the worker dies before that, the next
-claim returns the step instead of the right to send.
+A worker takes a claim, the exclusive right to send, before each attempt, and calls this module
+afterwards. A success ends the notification. A failure is stored together with its *next step*,
+which is a delayed retry or a dead letter. The same atomic script can append the result to the
+stream from which the archiver process fills the SQL archive.
+
+The worker must then publish the next step to RabbitMQ, and call ``mark_published``. If it dies
+before that, the next worker to claim the notification gets the step to publish instead of the right
+to send.
 """
 
 import re
@@ -35,7 +41,7 @@ _UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
 
 
 class OutcomeSteps(LedgerBase):
-    """The writes with which the owner of a claim records an attempt's outcome."""
+    """The methods of ``Ledger`` with which the owner of a claim records an attempt's outcome."""
 
     def fail_over(
         self,
@@ -47,7 +53,7 @@ class OutcomeSteps(LedgerBase):
         provider: str,
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
-        """Records a failed attempt and the provider that is next, and renews the lease.
+        """Records a failed attempt and the provider to try next, and renews the claim's lease.
 
         Returns False if the claim is no longer the caller's.
         """
@@ -79,10 +85,12 @@ class OutcomeSteps(LedgerBase):
         second_try: SecondTry | None = None,
         history: Sequence[HistoryEntry] = (),
     ) -> bool:
-        """Records a delivery. Returns False if the claim is no longer the caller's.
+        """Records that a provider has accepted the notification.
 
-        With its ``envelope``, the same step passes the notification's record on to the archiver.
-        The route's ``destination`` becomes the record's country, if the recipient is a number.
+        Returns False if the claim is no longer the caller's. If ``envelope`` is given, the result
+        is also passed on to the archiver. For a phone number, ``destination`` is archived as the
+        country. ``second_try`` is a copy of the message, which is kept in case the provider reports
+        it as undelivered.
         """
         provider = provider_parts(acceptance.provider, acceptance.provider_id)
         text = _around_time(claim, content_hash, provider)
@@ -104,9 +112,10 @@ class OutcomeSteps(LedgerBase):
         envelope: Envelope,
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
-        """Ends a second try that no provider has accepted. The record becomes the first try's.
+        """Ends a second try that no provider has accepted, and restores the first try's record.
 
-        The archiver gets the attempts. A repeat after a lost reply returns False.
+        A second try sends an undelivered message again through another provider. The archiver gets
+        its failed attempts. If Redis's reply was lost, repeating the call returns False.
         """
         first, provider = replace(claim, generation=FIRST), envelope.undelivered_by
         text = _around_time(first, envelope.notification.content_hash, provider_parts(provider, ""))
@@ -126,10 +135,11 @@ class OutcomeSteps(LedgerBase):
         messages: Sequence[str] = (),
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
-        """Records that a notification has ended as ``routed`` or ``skipped``.
+        """Records that a notification has ended without a send, as ``routed`` or ``skipped``.
 
-        Otherwise this behaves like ``record_sent``. ``messages`` are the ids of a run's messages.
-        The labels of an erased person are dropped.
+        A run (one workflow for one person) is routed when it has published its messages, whose ids
+        are ``messages``. The labels of an erased person's notification are dropped. In all else
+        this behaves like ``record_sent``.
         """
         content_hash = envelope.notification.content_hash  # which depends on the kind
         if history and history[-1].reason == Reason.ERASED:
@@ -156,9 +166,12 @@ class OutcomeSteps(LedgerBase):
     ) -> bool:
         """Records a failure together with its next step, which counts as unpublished.
 
-        Returns False if the claim is no longer the caller's. With its ``envelope``, the archiver
-        learns of a generation's first retry, so that what is stuck can be found by its recipient.
-        ``events`` are added to the history. A mere wait has no failed ``attempt``.
+        Returns False if the claim is no longer the caller's. ``attempt`` is None if the
+        notification only has to wait, and nothing has failed. ``events`` are added to the record's
+        history.
+
+        If ``envelope`` is given, the archiver is told of the first retry of each generation (one
+        send under the id), so that a stuck notification can be found by its recipient.
         """
         if envelope and envelope.is_second_try:  # its first try's record stays the latest
             envelope = None
@@ -170,7 +183,7 @@ class OutcomeSteps(LedgerBase):
         return self._record(id, claim, outcome, retention, commands)
 
     def add_events(self, id: str, generation: int, events: Sequence[HistoryEntry]) -> None:
-        """Adds to the history of a generation whose dead letter is not published yet."""
+        """Appends events to a record's history, if its next step is still unpublished."""
         self._run(scripts.ADD_EVENTS, id, generation, _lines(events))
 
     def mark_published(self, id: str, generation: int, attempt: int) -> None:
@@ -212,7 +225,7 @@ class OutcomeSteps(LedgerBase):
         destination: str = "",
         second_try: SecondTry | None = None,
     ) -> str:
-        """Returns the entry that ``stream`` reads, or "" for none."""
+        """Returns the result encoded for the archiver's stream, or "" if none is to be written."""
         if envelope is None or not self._max_backlog:
             return ""
         notification = envelope.notification
@@ -260,8 +273,9 @@ class OutcomeSteps(LedgerBase):
     def _run_under_claim(
         self, partition: Partition, step: Command[list[Any]], commands: Sequence[Command[Any]]
     ) -> bool:
-        """Runs a script that needs the claim. Returns False if that is no longer the caller's."""
-        # The caller repeats the step until the replicas have it, which must not count twice.
+        """Runs a script that requires a claim. Returns False if the caller has lost the claim."""
+        # The caller repeats this call until the replicas have the outcome. Leave out the writes
+        # that an earlier call has executed, so that they do not count twice.
         pending = [each for each in commands if each.read_only or not hasattr(each, "reply")]
         if lack := self.partitions.replicate("an outcome", partition.own(step), *pending):
             raise lack
@@ -273,7 +287,7 @@ def _lines(history: Sequence[HistoryEntry]) -> str:
 
 
 def _around_time(claim: Claimed, content_hash: str, ending: str) -> tuple[str, str]:
-    """Returns the string of a sent record in two halves, between which the script puts the time."""
+    """Returns a finished record's string in two halves. The script puts the time between them."""
     return f"v1|{claim.generation}|{claim.attempt}|{content_hash}|", f"|{ending}"
 
 

@@ -1,10 +1,13 @@
-"""The ledger's partitions: maps each id to a partition, and routes commands there.
+"""Divides the ledger into partitions, and routes commands to the Redis server that has a partition.
 
-A partition has the records of its ids, with their notes, runs and tombstones, and a marker and a
-stream of its own. All its keys have one prefix, so that a script can change them together.
+The ledger is the state of every notification. A hash of a notification's id chooses its partition,
+which has all keys of that id. Each partition also has a *marker*, a hash that detects lost data,
+and a stream of results for the SQL archive. All keys of a partition have one prefix, so that a Lua
+script can change them together.
 
 A single Redis is one partition, whose prefix is ``redis.prefix``. A cluster has sixteen, and their
-prefixes end with a hash tag. Everything else stays on the Redis of ``redis.url``, which is "home".
+prefixes end with a hash tag. All data other than the ledger stays on the main Redis, that of
+``redis.url``, which the code calls "home".
 """
 
 import time
@@ -45,13 +48,19 @@ TAGS: Final = (
 """The Redis hash tag of each partition, which is a stored format. Each tag's slot is in the middle
 of its sixteenth of all slots, so that shards with equal ranges get equal shares."""
 _KEYS_PER_SCAN: Final = 500
-# No restart or failover interrupts the steps for fewer seconds.
+# A pause between two replies that is longer than this, in seconds, may hide a restart or a
+# failover. ``Partition.sightings`` reports the count from before each of the latest such gaps.
 _GAP: Final = 0.1
 _GAPS_KEPT: Final = 64
 
 
 class Partition:
-    """The names of a partition's keys, and the highest count that its marker was seen to have."""
+    """The names of a partition's keys, and the highest count of steps that this process has seen.
+
+    A partition's marker counts its *steps*, the writes of claims and outcomes. If Redis ever has a
+    lower count than a process has seen, it has lost writes. ``place`` is the key that routes a
+    command to the partition's shard, and is empty for the main Redis.
+    """
 
     def __init__(self, number: int, prefix: str, *, on_cluster: bool) -> None:
         self.number = number
@@ -81,9 +90,11 @@ class Partition:
         return answer
 
     def sightings(self) -> list[tuple[int, int]]:
-        """Returns the latest count and those before recent gaps, each with its age in milliseconds.
+        """Returns the counts of steps from before recent gaps in the replies, and the latest count.
 
-        After a restart, one of them is the last count that this process saw on the former server.
+        Each count comes with its age in milliseconds. After a restart of Redis, one of them is the
+        last count that this process saw on the former server. ``worker_notes`` uses it to detect
+        lost claims.
         """
         seen = [*self._before_gaps.copy(), (self.steps_seen, self._seen_at)]
         now = time.monotonic()
@@ -99,8 +110,9 @@ class Partitions:
     """Finds the partition of an id, and executes commands on the right Redis server.
 
     Thread-safe. Methods raise ``LedgerUnavailable``, which for a shard is ``ShardUnavailable``.
-    With ``at_home``, there is one partition even if there is a cluster. Unless it is ``moving``,
-    the first use of a cluster makes sure that home has not kept the ledger.
+    With ``at_home``, the main Redis is the only partition even if there is a cluster. The first use
+    of a cluster fails if the ledger is still on the main Redis or is being moved. ``moving`` skips
+    that check, for the move itself.
     """
 
     def __init__(
@@ -127,7 +139,7 @@ class Partitions:
         return self.all[partition_of(id)] if self.cluster else self.home
 
     def of_hash(self, id_hash: bytes) -> Partition:
-        """Returns an id's partition from the shortened hash that a tombstone keeps."""
+        """Returns an id's partition from the id's shortened hash, as ``tombstones`` stores it."""
         return self.all[partition_of_hash(id_hash)] if self.cluster else self.home
 
     def group(
@@ -177,10 +189,13 @@ class Partitions:
         return command.reply
 
     def replicate(self, what: str, *commands: Command[Any]) -> LedgerUnavailable | None:
-        """Executes commands of one partition and of home. Returns an error if replicas lack them.
+        """Executes commands for one partition and for the main Redis, and waits for the replicas.
 
-        A single Redis takes one round trip. Otherwise home is asked after the shard has replied,
-        and each server waits for its own replicas.
+        If too few replicas acknowledge, the error is returned and not raised, because the commands
+        have taken effect. ``what`` names the write in that error, such as "a claim".
+
+        A single Redis takes one round trip. With a cluster, the main Redis is asked after the shard
+        has replied, and each server waits for its own replicas.
         """
         lack: LedgerUnavailable | None = None
         if self.cluster and (own := [each for each in commands if each.place]):
@@ -233,9 +248,10 @@ class Partitions:
     def scan(
         self, partitions: Sequence[Partition], pattern: str
     ) -> Iterator[dict[Partition, list[str]]]:
-        """Yields pages, many of them empty, of the keys that the partitions of one shard have.
+        """Scans one shard, and yields pages of matching keys by partition. Many pages are empty.
 
-        ``pattern`` is what follows the prefix. A key may come twice.
+        All ``partitions`` must be on that shard. ``pattern`` matches what follows a partition's
+        prefix. A key may come twice.
         """
         by_prefix = {each.prefix: each for each in partitions}
         wanted = f"{self.home.prefix}:{'{*}:' if self.cluster else ''}{pattern}"
@@ -255,7 +271,7 @@ class Partitions:
             yield found
 
     def scan_ids(self, family: str) -> Iterator[list[str]]:
-        """Yields pages of the ids that have a key of this family, such as "note", on any shard."""
+        """Yields pages of the ids that have a key ``PREFIX:FAMILY:ID``, from all shards."""
         for own in self.by_shard().values():
             for page in filter(None, self.scan(own, f"{family}:*")):
                 yield [

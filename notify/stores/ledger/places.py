@@ -1,8 +1,14 @@
-"""``at-most:HASH``: the runs that have a place under a workflow's ``at_most``.
+"""Counts a workflow's recent runs in Redis, to enforce its frequency limit ``at_most``.
 
-The hash has a field for each run's id. Its value is the time of the run's message in epoch seconds,
-or 0, and the run's ``Stage``. It is at home even if the ledger is on a cluster, because the runs
-that compete are in different partitions. If Redis loses it, counting starts again.
+A run is one workflow sent to one person, and ``at_most`` allows only a number of runs per period.
+Each allowed run holds a *place*, from before its first message until one period after it has sent.
+The runs that compete for the same places are *rivals*. ``workflows.frequency`` asks for a place,
+and skips the run if its rivals hold them all.
+
+The hash ``at-most:HASH`` has a field for each run with a place, by the run's id. The value is the
+time of the run's message in epoch seconds, or 0, and the run's ``Stage``. The hash is on the main
+Redis even if there is a cluster, because the rivals' own records are on different shards. If Redis
+loses the hash, counting starts again.
 """
 
 from collections.abc import Collection
@@ -13,21 +19,25 @@ from notify.stores.redis.connection import Command, Script, SharedRedis
 
 
 class Stage(StrEnum):
-    """The values are a stored format."""
+    """How far a run with a place has got. The values are a stored format."""
 
     WAITING = "waiting"
-    """The run's steps have yet to send, and it keeps its place for as long as that takes."""
+    """The run has yet to send its first step, and keeps its place for as long as that takes."""
     URGENT = "urgent"
-    """The same for an urgent run, to which only other urgent ones and sent ones are rivals."""
+    """Like ``WAITING``, for an urgent run. Runs that are ``WAITING`` do not count against it."""
     DONE = "done"
+    """The run has sent or has ended. Its place is free one period after its message."""
 
 
 class Place(NamedTuple):
+    """A run's stage, and the time ``at`` of its message in epoch seconds, or 0 if it has none."""
+
     at: float
     stage: Stage
 
 
-# Returns the id, time and stage of each rival if they have all places, and otherwise nothing.
+# Implements ``Places.take``, and deletes the places that have expired. If the run is refused, it
+# returns the id, time and stage of each rival, and otherwise an empty list.
 _TAKE: Final = Script(f"""
 local key, id, own_at, own_stage = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
 local now, per, runs, keep = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6]), ARGV[7]
@@ -57,7 +67,7 @@ return is_refused and rivals or {{}}
 
 
 class Places:
-    """Thread-safe. Raises ``LedgerUnavailable``."""
+    """Gives out the places under ``at_most``. Thread-safe. Raises ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
@@ -75,11 +85,14 @@ class Places:
         keep: float,
         ended: Collection[str] = (),
     ) -> dict[str, Place]:
-        """Gives a run a place, or updates the one that it has. It is safe to repeat.
+        """Gives a run a place, or updates the place that it has. Safe to repeat.
 
-        If its rivals have all ``runs`` places, it gets none, and they are returned by their ids.
-        The runs in ``ended`` become ``DONE`` first. A waiting run must call again within ``keep``
-        seconds.
+        Returns an empty dict if the run has a place. If rivals hold all places, the run gets none,
+        and the rivals' places are returned by their run ids.
+
+        ``group`` identifies the runs that compete. ``runs`` is the number of places, or None for no
+        limit, and ``per`` is the period in seconds. The runs in ``ended`` are first marked as
+        ``DONE``. A waiting run must call again within ``keep`` seconds.
         """
         arguments = run_id, place.at, str(place.stage), now, per, runs or 0, keep, *ended
         command: Command[Any] = _TAKE.command([f"{self._prefix}:at-most:{group}"], arguments)

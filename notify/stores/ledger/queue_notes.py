@@ -1,4 +1,10 @@
-"""What RabbitMQ does not report about a queue: age, causes of delay, and past backlog."""
+"""Keeps information about the work queues in Redis that RabbitMQ does not report.
+
+Workers record how old the last message from a queue was, why they have paused a queue, and whether
+their concurrency limits its rate. The metrics exporter records the size of the backlog. Status
+commands, the doctor and the console read these small values, called notes, to explain delays.
+Workers also record which delay queues hold a work queue's messages, for ``notify recover``.
+"""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -8,17 +14,18 @@ from notify.stores.ledger.base import LedgerBase
 from notify.stores.redis.connection import Command, translated
 
 _PROGRESS_KEPT: Final = 7 * 86400
-# A paused worker renews its note every second; that of a dead worker ends after so many.
+# Seconds to keep the note of a pause. A paused worker renews it every second, so only the note of a
+# dead worker expires.
 _PAUSE_KEPT: Final = 10
 LATE_RETURN: Final = timedelta(minutes=5)
 """How late a message may leave its delay queue. After a restart, RabbitMQ takes three minutes."""
 
 
 class QueueNotes(LedgerBase):
-    """Notes that workers and the exporter leave for operators. All of them expire."""
+    """The methods of ``Ledger`` that write and read the notes about queues. All notes expire."""
 
     def record_progress(self, queue: str, published: int) -> None:
-        """Notes the publishing time (epoch seconds) of the message that has just left ``queue``."""
+        """Records when the message that has just left ``queue`` was published, in epoch seconds."""
         with translated(self._redis.client):
             self._redis.client.set(f"{self._prefix}:q:{queue}", published, ex=_PROGRESS_KEPT)
 
@@ -40,7 +47,11 @@ class QueueNotes(LedgerBase):
         return {q: str(reason) for q, reason in zip(queues, reasons, strict=True) if reason}
 
     def record_postponed(self, queue: str, delay_queue: str, seconds: int) -> None:
-        """Records that an unclaimed message of ``queue`` waits in a delay queue for so long."""
+        """Records that a message of ``queue`` waits in a delay queue for ``seconds``.
+
+        This is for a message that no worker has claimed, and which therefore has no record in
+        Redis.
+        """
         key, kept = self._postponed(queue, delay_queue), seconds + LATE_RETURN.seconds
         self._redis.execute(Command[str]("SET", key, 1, "EX", kept))
 
@@ -68,8 +79,11 @@ class QueueNotes(LedgerBase):
         return {q: int(each) for q, each in zip(queues, found, strict=True) if each}
 
     def record_backlog(self, messages: int, at: datetime) -> None:
-        """Records how many messages wait. The highest number of each quarter hour is kept, in a key
-        for each day that expires after two more."""
+        """Records how many messages are waiting at a time.
+
+        Only the highest number of each quarter hour is kept. Each day has one key, which expires
+        two days after its last write.
+        """
         second = int(at.timestamp())
         key = f"{self._prefix}:backlog:{second // 86400}"
         with translated(self._redis.client), self._redis.client.pipeline() as pipe:

@@ -1,4 +1,13 @@
-"""Looks up the ledger's records."""
+"""Read-only lookups in the ledger, which is the state of every notification in Redis.
+
+Status lookups, cancelling, replays and workflows use these methods to read records by id, or to
+search them by template or label. A notification has a record once a worker has claimed it for
+sending. Before that, it may have a *note*, which says that the HTTP API has accepted it.
+
+Some notifications create others, their *children*: a run (one workflow for one person) creates
+messages, and an event creates deliveries to webhooks. A record keeps its template and labels as
+short hashes, called *tags*. A *tombstone* is a finished record that was compacted, and has no tags.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
@@ -33,9 +42,10 @@ _T = TypeVar("_T")
 
 
 class ChildRecords(NamedTuple):
-    """The records of a parent's children, and the ids that unrelated notifications have ``taken``.
+    """The result of looking up the ids that a parent's children would have.
 
-    An id that is in neither has not been claimed yet.
+    ``own`` has the records of the parent's children. ``taken`` lists the ids that belong to
+    unrelated notifications. An id that is in neither has not been claimed yet.
     """
 
     own: dict[str, LedgerEntry]
@@ -43,7 +53,7 @@ class ChildRecords(NamedTuple):
 
 
 class RecordReads(LedgerBase):
-    """The ledger's read-only lookups."""
+    """The methods of ``Ledger`` that only read."""
 
     def record(self, id: str) -> LedgerEntry | None:
         """Returns the record of a notification, or None if there is none."""
@@ -78,7 +88,9 @@ class RecordReads(LedgerBase):
     def children(self, parent: str, content_hash: str, ids: Collection[str]) -> ChildRecords:
         """Returns the records of a run's or a digest's messages, or of an event's deliveries.
 
-        ``content_hash`` is the parent's. A tombstone has no tags, and is recognised only by that.
+        A record is a child if its tags name the parent, or if it has the request hash that is
+        derived from ``content_hash``, the hash of the parent's content. A tombstone is recognized
+        only in the second way.
         """
         reads = {id: self._read_command(id, list[str]) for id in ids}
         if reads:
@@ -97,7 +109,10 @@ class RecordReads(LedgerBase):
         return found
 
     def unrelated(self, ancestor: str, ids: Collection[str]) -> set[str]:
-        """Returns the ids whose records do not name this ancestor. A tombstone cannot tell."""
+        """Returns the ids whose records' tags do not name this ancestor.
+
+        Tombstones are left out, because they have no tags to judge by.
+        """
         exists = {
             id: partition.own(Command[int]("EXISTS", partition.key(id), read_only=True))
             for id in self.children(ancestor, "", ids).taken
@@ -137,7 +152,10 @@ class RecordReads(LedgerBase):
         return read.reply
 
     def further_recipients(self, id: str) -> list[str]:
-        """Returns the other ids of the email that came by SMTP, and whose reply had this id."""
+        """Returns the ids for the other recipients of an email that was submitted by SMTP.
+
+        Each recipient gets a notification, and ``id`` is the one that the SMTP reply named.
+        """
         key = recipients_key(self._prefix, id)
         read: Command[list[str]] = Command("SMEMBERS", key, parse=sorted, read_only=True)
         self._redis.execute(read)
@@ -167,7 +185,9 @@ class RecordReads(LedgerBase):
         return summaries, seconds * 1000 + micros // 1000
 
     def search(self, selector: str) -> Iterator[list[LedgerEntry]]:
-        """Yields the records with a template or label in pages, many of them empty.
+        """Yields pages, many of them empty, of the records that match a selector.
+
+        A selector names a template, a label or an application, as in "template welcome".
 
         There is no index, so this reads the whole ledger, in steps short enough not to hold up
         workers. The records have no attempts, and one may come twice. If a shard is unavailable,

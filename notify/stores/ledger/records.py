@@ -1,4 +1,13 @@
-"""The values that the ledger stores, and their parsers for the replies of the Lua scripts."""
+"""The values that the ledger stores about a notification, and their parsers.
+
+The ledger is the state of every notification in Redis. An unfinished notification's record is a
+hash, which shrinks to one string when the notification is sent; ``scripts`` describes both forms.
+The functions here turn the Lua scripts' replies into a ``LedgerEntry``, or into the smaller
+``RecordSummary``.
+
+A *generation* is the number of a send under one id. It starts at 1, and rises when the notification
+is sent again, as when an operator replays a dead letter. Each generation numbers its own attempts.
+"""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,7 +25,7 @@ from notify.stores.ledger.partitions import Partitions
 from notify.stores.ledger.scripts import CLOSED, SUMMARIES, RecordField
 from notify.stores.redis.commands import Command
 
-# A script blocks the server while it runs: about a millisecond for so many records.
+# A script blocks the server while it runs, and this many records take about a millisecond.
 _RECORDS_PER_SCRIPT: Final = 200
 
 
@@ -29,12 +38,15 @@ class NextStep:
     reason: str = ""
     detail: str = ""
     provider: str = ""
-    """The provider to retry with after an unknown outcome. No other could recognise the repeat."""
+    """The provider to retry with after an unknown outcome. Only it can recognize the duplicate."""
     rate_limited: int = 0
     refusals: int = 0
-    """The next message's ``uncounted_attempts`` and ``refusals``, see ``Envelope``."""
+    """With ``rate_limited``: the values for the retry's ``Envelope``. ``rate_limited`` counts the
+    attempts that used up no retry, and ``refusals`` the latest attempts in a row that met a rate
+    limit."""
     held: int = 0
-    """The next message's ``deferred``, see ``Envelope``. This name is stored, and in ``--json``."""
+    """The seconds of waiting that do not count as time for retries, for ``Envelope.deferred``. The
+    name differs because it is stored, and shown by ``--json``."""
 
     @property
     def state(self) -> str:
@@ -56,7 +68,10 @@ class NextStep:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HistoryEntry:
-    """A failed attempt in a notification's history, or an event of a run. ``ms`` is a duration."""
+    """An entry in a record's history: a failed attempt, or an event in the progress of a workflow.
+
+    ``at`` is its time in ISO 8601, and ``ms`` its duration in milliseconds.
+    """
 
     generation: int
     attempt: int
@@ -70,7 +85,7 @@ class HistoryEntry:
     answer: str = ""
     """The start of the provider's response, escaped and redacted."""
     event_fields: Mapping[str, Any] = field(default_factory=dict)
-    """An event's ``stored_fields``, or a failure's ``cause``. They are stored as further keys."""
+    """Further keys for the entry's JSON: an event's ``stored_fields``, or a failure's ``cause``."""
 
     def to_json(self) -> str:
         values = {name: getattr(self, name) for name in _ATTEMPT_FIELDS}
@@ -98,11 +113,14 @@ class LedgerEntry:
     first_queued: str = ""
     queue: str = ""
     unpublished: bool = False
+    """Whether RabbitMQ has yet to confirm the retry or dead letter that ``step`` describes."""
     is_second_try: bool = False
-    """As in ``NotificationRecord``. An entry keeps this only until its notification is sent."""
+    """Whether this generation sends an undelivered message again through another provider. The
+    ledger forgets this once the notification is sent."""
     ended_by_recovery: bool = False
     """Whether ``notify recover`` has written the state, and no worker has made a claim since."""
     repeated_at: datetime | None = None
+    """When the request of a lost notification was last repeated."""
     lease_until: datetime | None = None
     step: NextStep | None = None
     provider: str = ""
@@ -115,12 +133,12 @@ class LedgerEntry:
 
     @property
     def is_lost(self) -> bool:
-        """Whether the message was lost, so that a new copy would reopen the record."""
+        """Whether the queued message was lost, so that repeating the request would send it."""
         return self.step is not None and self.step.reason == Reason.LOST
 
     @property
     def awaits_content(self) -> bool:
-        """Whether a repeated message would reopen the record or replace a lost dead letter."""
+        """Whether a repeat of the request would be sent, or would replace a lost dead letter."""
         return self.is_lost or (self.ended_by_recovery and self.unpublished)
 
     @property
@@ -130,7 +148,7 @@ class LedgerEntry:
 
     @property
     def progress(self) -> Progress:
-        """The record in the terms from which a status is derived."""
+        """The record as a ``Progress``, from which the status that users see is derived."""
         reason = self.step.reason if self.step and self.step.do == "dead" else ""
         is_replayed = self.state == "waiting" and self.step is None  # its generation is new
         is_released = self.state == "sending" and self.lease_until == EPOCH  # nothing was sent
@@ -172,7 +190,7 @@ def read_run_messages(id: str, reply: Sequence[str]) -> list[str]:
 
 
 def read_identity(reply: Sequence[str]) -> tuple[str, str]:
-    """Reads a record's other hashes and its tags from the reply of the script ``READ``."""
+    """Returns a record's ``EARLIER_HASHES`` and ``TAGS`` from the reply of the script ``READ``."""
     form, *values = reply
     if form == "string":
         hashes, tags, *_ = *values[0].split("|")[7:], "", ""
@@ -231,8 +249,9 @@ def read_record(id: str, reply: Sequence[str]) -> LedgerEntry | None:
 class RecordSummary:
     """The part of a record that decides whether a notification may be replayed.
 
-    ``lease_until`` is in milliseconds of the Redis server's clock. ``hashes`` are that of the
-    present content, then those from before replays edited it.
+    ``lease_until`` is when a worker's claim ends, in milliseconds of the Redis server's clock.
+    ``hashes`` has the hash of the present content first. The other hashes that identify a duplicate
+    follow, such as those from before a replay edited the content.
     """
 
     state: str
@@ -243,7 +262,10 @@ class RecordSummary:
 
 
 class SummaryReads:
-    """The calls of the script ``SUMMARIES`` for any number of ids."""
+    """Builds the calls of the script ``SUMMARIES`` for any number of ids, in pages by partition.
+
+    Execute ``commands``, and then read ``replies``.
+    """
 
     def __init__(self, partitions: Partitions, ids: Iterable[str]) -> None:
         self._ids: list[str] = []

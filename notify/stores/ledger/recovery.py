@@ -1,11 +1,15 @@
-"""The ledger's reads and writes for ``notify recover``.
+"""The ledger's reads and writes for ``notify recover``, which repairs the stores after data loss.
 
-A recovery writes a final state without the notification's message, and so without a dead letter.
-A later copy of the message, such as a repeated request, then has one of three effects:
+The ledger is the state of every notification in Redis. If RabbitMQ has lost a notification's
+message, no worker will ever finish its record. A recovery finds such records, and writes a final
+state for them. It does not have the message's content, so it cannot create a dead letter.
 
-    dead, with the reason "lost"   its claim reopens the record, in a new generation
-    otherwise dead or unknown      it becomes the dead letter, if that is marked as unpublished
-    sent, routed or skipped        it is dropped
+If a copy of the message arrives later, as when the application repeats its request, the effect
+depends on the state that was written:
+
+    dead, with the reason "lost"   the copy reopens the record, and is sent
+    otherwise dead or unknown      the copy becomes the dead letter, if that is still missing
+    sent, routed or skipped        the copy is dropped
 """
 
 import json
@@ -30,13 +34,15 @@ from notify.stores.ledger.scripts import RecordField
 from notify.stores.ledger.stream import encode_entry
 from notify.stores.redis.connection import Command
 
-# A script blocks the server while it runs: a few milliseconds for so many records.
+# A script blocks the server while it runs, and this many records take a few milliseconds.
 _RECORDS_PER_SCRIPT: Final = 200
 
 
 class UnsentRecord(NamedTuple):
-    """A record that is not sent, and the ids of the messages or deliveries that it has
-    published."""
+    """A record that is not sent, and the ids of the notifications that it has created.
+
+    For example, a workflow's run creates messages, and an event creates webhook deliveries.
+    """
 
     record: LedgerEntry
     children: list[str]
@@ -46,9 +52,10 @@ class UnsentRecord(NamedTuple):
 class FinalState:
     """The final state that a recovery writes for a notification.
 
-    ``record`` replaces what the ledger was ``seen`` to have, and is ``kept`` for some seconds. The
-    hashes count only if the ledger has nothing. Unless the record ``is_archived`` already, it is
-    passed on to the archiver.
+    ``record`` is the new state, which is kept for ``kept`` seconds. It is written only if the
+    ledger still has the entry ``seen``, or still has none. The two hashes are used only if the
+    ledger has no entry. The record is also passed on to the SQL archive, unless ``is_archived``
+    says that it is there already. ``has_letter`` says that its dead letter exists.
     """
 
     record: NotificationRecord
@@ -61,17 +68,17 @@ class FinalState:
 
 
 class RecoverySteps(LedgerBase):
-    """The ledger's operations for ``notify recover``.
+    """The methods of ``Ledger`` for ``notify recover``.
 
     The calls that yield pages scan the whole ledger. An id may come twice.
     """
 
     def has_entries(self) -> bool:
-        """Whether any notification has a record or a note."""
+        """Returns whether any notification has a record, or the API's note that it was accepted."""
         return any(any(self.partitions.scan_ids(family)) for family in ("n", "note"))
 
     def unsent(self) -> Iterator[tuple[int, list[UnsentRecord]]]:
-        """Yields each page's number of records, and the records that may still lead to a send."""
+        """Yields each page's size, and those of its records that may still lead to a send."""
         for ids in self.partitions.scan_ids("n"):
             found = []
             for partition, own in self.partitions.group(ids).items():
@@ -103,12 +110,15 @@ class RecoverySteps(LedgerBase):
         return bool(self.partitions.run(partition, scripts.IS_LOST_REQUEST, keys, hashes))
 
     def reopen_lost(self, id: str) -> None:
-        """Forgets that a ``send_at`` was lost, once it is scheduled again."""
+        """Deletes the "lost" record of a notification with ``send_at`` that is scheduled again."""
         partition = self.partitions.of(id)
         self.partitions.confirm(partition, scripts.REOPEN_LOST.command([partition.key(id)]))
 
     def mark_incomplete(self, ids: Collection[str], kept: float) -> None:
-        """Records that these parents have lost a descendant, for the responses to their repeats."""
+        """Records for ``kept`` seconds that a notification created by each of these ids was lost.
+
+        The API reads these marks when the request is repeated; see ``families``.
+        """
         keys = (incomplete_key(self._prefix, id) for id in ids)
         if ids:
             self._redis.execute(
@@ -140,7 +150,7 @@ def _end_command(partition: Partition, final: FinalState) -> Command[int]:
 
 
 def _sent_parts(record: NotificationRecord) -> str:
-    """The time and the provider's parts of a record that shrinks to a string; "" for any other."""
+    """Returns the time and provider parts of a finished record's string; "" for a failure."""
     if record.state in DEAD_STATES:
         return ""
     time = micros(record.sent_at or record.changed_at) // 1000

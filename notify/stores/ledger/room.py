@@ -1,11 +1,17 @@
-"""Recognizes a Redis that has reached ``maxmemory``, and when it has room again."""
+"""Recognizes that Redis has reached its ``maxmemory``, and when it has free memory again.
+
+A full Redis refuses writes, so a worker cannot record its sends, and pauses its queue. The worker
+uses these functions to tell that cause from other errors, and to stay paused until enough memory is
+free.
+"""
 
 from typing import Final
 
 from notify.errors import LedgerUnavailable
 from notify.stores.ledger.partitions import Partitions
 
-# Room for some thousand entries. A share of a large limit could take hours to become free.
+# Redis has room once the smaller of these two amounts is free. A megabyte holds a few thousand
+# records, whereas 5% of a large limit could take hours to become free.
 _SPARE_BYTES: Final = 1 << 20
 _SPARE_SHARE: Final = 0.05
 
@@ -20,9 +26,10 @@ def is_due_to_full_redis(error: BaseException | None) -> bool:
 
 
 def has_room_to_spare(partitions: Partitions) -> bool:
-    """Whether the server of ``redis.url`` is clearly below its limit, or does not tell.
+    """Returns whether the main Redis is clearly below its memory limit, or does not report one.
 
-    A successful write does not show that: each key that expires makes room for one.
+    A successful write would not prove that, because each key that expires makes room for one more
+    write.
     """
     try:
         info = partitions.on_server(partitions.home, lambda server: server.client.info("memory"))

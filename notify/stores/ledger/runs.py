@@ -1,19 +1,24 @@
-"""The progress of runs: the stored ("fixed") steps, and the receipts and reads of messages.
+"""Stores the progress of runs in Redis. A run is one workflow sent to one person.
 
-A run has one hash, which is deleted when the run ends as routed or skipped, and expires otherwise:
+A workflow has steps, such as "send an SMS, and if it is not delivered in five minutes, send an
+email". A worker evaluates the run whenever a step is due. Before it publishes a step's messages, it
+*fixes* the step: it stores the step here, where it never changes. An evaluation that is repeated
+after a crash therefore publishes the same messages. If Redis loses a step, the step is worked out
+again.
 
-    always       the messages outside the steps, as JSON
-    digest       which digest the conditions have chosen for an item, or "none"
+A run has one hash, which is deleted when the run ends normally, as routed or skipped, and expires
+otherwise:
+
+    always       the messages that are sent regardless of the steps, as JSON
+    digest       which digest (a combined message) the conditions have chosen for the run, or "none"
     s0, s1, …    the steps in the order in which they were fixed, as JSON
-    r:MESSAGE    "1" if a receipt says that this message was delivered, "0" if it was not
+    r:MESSAGE    "1" if a provider's receipt says that this message was delivered, "0" if it was not
     read         "1" if the person has read the run's inbox item
-    ended        "1" if the run has ended after a fallback
+    ended        "1" if the run has ended after a fallback, which is a step that follows another
 
-That fallback may still wait, and is dropped if an earlier step reaches the person meanwhile. So
-such a run keeps the hash for up to a day, without its steps and their addresses.
-
-A step is fixed before its messages are published, and never changes. An evaluation that is repeated
-after a crash therefore publishes the same messages. If Redis loses a step, it is worked out again.
+The fields for receipts and reads are called *marks*. A fallback's message may still wait after its
+run has ended, and is dropped if an earlier step reaches the person meanwhile. So such a run keeps
+its marks for up to a day, without its steps and their addresses.
 """
 
 import json
@@ -36,9 +41,12 @@ _RECEIPT: Final = "r:"
 _MARKS_KEPT: Final = 86400
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
-# Fixes steps, unless an earlier step has reached the person. Returns the whole hash, or
-# nothing if the claim has ended. KEYS: the hash and the record. ARGV: seconds to keep the hash; the
-# claim; the number of marks; the marks that mean "reached"; fields and values
+# Stores steps, unless a mark shows that an earlier step has reached the person. Returns the whole
+# hash, or nothing if the caller has lost its claim, the exclusive right to evaluate the run.
+#
+# KEYS: the hash, and the run's record in the ledger.
+# ARGV: seconds to keep the hash; the claim, as "GENERATION.ATTEMPT"; the number of marks to check;
+# those marks; the fields and values to store
 _FIX: Final = Script("""
 local key, claim, marks = KEYS[1], ARGV[2], tonumber(ARGV[3])
 local form = claim ~= '' and redis.call('TYPE', KEYS[2])['ok']
@@ -55,12 +63,12 @@ redis.call('EXPIRE', key, ARGV[1])
 return redis.call('HGETALL', key)
 """)
 
-# Deletes a run's hash if its record has ended. KEYS: the hash and the record
+# Deletes a run's hash if the run has ended. KEYS: the hash, and the run's record in the ledger
 _DELETE_ENDED: Final = Script("""
 return redis.call('TYPE', KEYS[2])['ok'] == 'string' and redis.call('DEL', KEYS[1]) or 0
 """)
 
-# Leaves only the marks in a run's hash if its record has ended. KEYS: the hash and the record
+# Leaves only the marks in a run's hash if the run has ended. KEYS: the hash and the record
 _KEEP_MARKS: Final = Script(f"""
 local key = KEYS[1]
 if redis.call('TYPE', KEYS[2])['ok'] ~= 'string' or redis.call('EXISTS', key) == 0 then return 0 end
@@ -74,8 +82,9 @@ if redis.call('TTL', key) > {_MARKS_KEPT} then redis.call('EXPIRE', key, {_MARKS
 return 1
 """)
 
-# Writes one mark to each run that has a hash.
-# KEYS: the runs' hashes, and the marker. ARGV: a field and a value for each run
+# Writes one mark to each run that has a hash. It fails while the ledger is being moved.
+# KEYS: the runs' hashes, and the partition's marker.
+# ARGV: a field and a value for each run
 _MARK: Final = Script(
     TOMBSTONE_FUNCTIONS
     + """
@@ -87,7 +96,7 @@ end
 """
 )
 
-# KEYS: the runs' hashes, and the marker
+# Deletes runs' hashes, and returns how many existed. KEYS: the hashes, and the partition's marker
 _ERASE: Final = Script(
     TOMBSTONE_FUNCTIONS
     + """
@@ -101,10 +110,12 @@ return erased
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FixedStep:
-    """Everything that determines the messages of a step. Times are epoch seconds.
+    """A stored step of a run, with everything that determines its messages.
 
-    ``messages`` has the channel and the recipient of each message, by its id. A step has ``until``
-    and ``ends_at`` if another one follows it. With ``expires``, its messages expire when it ends.
+    ``messages`` has the channel and the recipient of each message, by the message's id. If another
+    step follows, ``until`` says what counts as reaching the person, such as "delivered" or "read",
+    and ``ends_at`` is when the wait for that ends. With ``expires``, the messages expire when the
+    step ends. Times are epoch seconds.
     """
 
     number: int
@@ -167,7 +178,7 @@ class RunState:
 
 
 class ClaimEnded(Exception):
-    """An evaluation has outlasted its claim, and must publish no further step."""
+    """The worker has lost its exclusive right to evaluate a run, and must publish no more steps."""
 
 
 class Runs:
@@ -203,12 +214,14 @@ class Runs:
     ) -> RunState:
         """Stores a run's ``always`` messages, choice of ``digest`` or next ``step`` as final.
 
-        The step follows those in ``seen``. Returns the run's stored progress. What is stored
-        already stays. Nothing is stored if a receipt or a read has meanwhile shown that a
-        step of ``seen`` reached the person. ``keep`` is in seconds.
+        ``seen`` is the progress that the caller has read, and ``step`` follows its steps. Returns
+        the stored progress. A value that is already stored is never replaced. Nothing is stored if
+        a receipt or a read has meanwhile shown that a step of ``seen`` reached the person. The hash
+        is kept for ``keep`` seconds.
 
-        ``claim`` is the caller's generation and attempt. Raises ``ClaimEnded`` if the run has gone
-        on without it, as while its worker was frozen.
+        ``claim`` identifies the caller's claim on the run by its generation and attempt. Raises
+        ``ClaimEnded`` if the run has moved past that claim, as when the caller's process was
+        frozen.
         """
         new = {_ALWAYS: always, f"s{len(seen.steps)}": step}
         texts = {name: each.to_json() for name, each in new.items() if each}
@@ -235,9 +248,10 @@ class Runs:
         self._mark([(run, _READ, 1) for run in run_ids])
 
     def delete_command(self, run_id: str, *, keep_marks: bool = False) -> Command[int]:
-        """Deletes a run's hash, in the round trip that ends the run, and only if it has ended.
+        """Returns the command that deletes a run's hash, provided that the run has ended.
 
-        With ``keep_marks``, the hash loses its steps, and goes on taking receipts and reads.
+        It is meant for the round trip that ends the run. With ``keep_marks``, only the steps are
+        deleted, and the hash goes on recording receipts and reads.
         """
         partition = self._partitions.of(run_id)
         keys = _key(partition, run_id), partition.key(run_id)
@@ -266,13 +280,17 @@ def _key(partition: Partition, run_id: str) -> str:
 
 
 def _marks_of_success(step: FixedStep) -> list[str]:
+    """Returns the fields of the hash in which a "1" means that this step has reached the person."""
     if step.until == "delivered":
         return [_RECEIPT + id for id in step.messages]
     return [_READ] if step.until == "read" else []
 
 
 def _read_state(reply: Any, known: Mapping[str, FixedStep | None] | None = None) -> RunState:
-    """Reads the hash, which a script returns as a flat list. ``known`` has steps by their JSON."""
+    """Parses a run's hash, given as a dict or as a script's flat list.
+
+    ``known`` maps JSON texts to steps that the caller already has, which saves parsing them.
+    """
 
     def read_step(text: str) -> FixedStep:
         return (known and known.get(text)) or FixedStep.from_json(text)

@@ -1,30 +1,40 @@
 """The ledger's state transitions as Lua scripts. Each is atomic, and takes one round trip.
 
+The ledger has a *record* in Redis for each notification, which keeps it from being sent twice. A
+worker runs CLAIM to get a *claim*, the exclusive right to make one attempt until a lease ends. It
+then runs RECORD with the outcome. A failure has a *next step*, a delayed retry or a dead letter,
+which is "unpublished" until RabbitMQ has confirmed it. An operator's REPLAY of a dead letter starts
+a new *generation*, which is another send under the same id.
+
     (no record) ─CLAIM─► sending ─RECORD─► sent
                           ▲   └───RECORD─► waiting, dead or unknown, with an unpublished next step
                           └─CLAIM─ waiting ◄─REPLAY─ dead or unknown ─CONFIRM_DELIVERY─► sent
 
-``notify recover`` ends what has lost its message, see ``recovery``. CLAIM reopens a record that is
-dead with the reason "lost".
+``notify recover`` ends the records whose messages RabbitMQ has lost; see ``recovery``. CLAIM
+reopens a record that is dead with the reason "lost".
 
 Until its notification is sent, a record is a hash with the fields of ``RecordField``. After that
 it shrinks to one string, from which empty trailing parts may be omitted:
 
     v1|generation|attempt|hash|time|provider|provider's id|earlier hashes|tags
 
-A notification that ends as routed or skipped shrinks to the same string, with "=routed" or
-"=skipped" in place of the provider. The scripts treat it as sent: no copy or replay follows it.
-An item that is withdrawn from its digest changes from "=routed" to "=cancelled".
-Later, the string may give way to a tombstone, which the scripts read as a string with fewer parts.
+A notification can also end without a send: as skipped, or as routed, if it has created other
+notifications, as a workflow does. Its record shrinks to the same string, with "=routed" or
+"=skipped" in place of the provider. The scripts treat it as sent, so no copy or replay follows it.
+If it is withdrawn from a digest (a combined message), "=routed" changes to "=cancelled".
 
-The marker is a hash that detects lost keys, as after a flush or a failover to a replica that
-lagged. Every step, or group of steps, increments its counter. Each process passes in the highest
-count that it has seen, so a lower count in Redis means that steps were lost.
+Later, the string may be compacted to a *tombstone* (see ``tombstones``), which the scripts read as
+a string with fewer parts.
 
-A restart or a failover can also lose steps that no living process has seen. ``worker_notes``
-explains when CLAIM must assume that.
+The *marker* is a hash that detects lost keys, as after a flush or a failover to a replica that
+lagged. Every script call that writes claims or outcomes increments the marker's count of *steps*.
+Each process passes in the highest count that it has seen, so a lower count in Redis means that
+writes were lost. A restart or a failover can also lose writes that no living process has seen;
+``worker_notes`` explains when CLAIM must assume that.
 
-Each of the ``partitions`` has a marker and a stream of its own.
+Each of the ``partitions`` has its own marker, and its own stream of results for the SQL archive.
+The last scripts serve the HTTP API, which stores a *note* of an accepted notification until its
+claim.
 
 Unless a comment lists other keys, a script's keys are the record and the marker. Times are in
 milliseconds, by the Redis server's clock.
@@ -45,7 +55,7 @@ WORKERS: Final = "workers"
 CLOSED: Final = "="
 """The prefix of a state, as in "=routed", that replaces the provider in a finished record."""
 ANY_CONTENT: Final = "0" * 32
-"""The hash of a record that was written without its message. Every content matches it."""
+"""The content hash of a record that was written without its message. Any content matches it."""
 
 
 class RecordField(StrEnum):
@@ -107,15 +117,17 @@ end
 """
 """Lua functions for every script that reads or deletes a note."""
 
-# The hash has a field "w:ID" for each worker: "?" while it is awaited, and otherwise the time of
-# its note, the successors that are sure to have its claims, and the server's replication id. The
+# The hash of ``worker_notes`` shows whether a restart of Redis may have lost claims. It has a field
+# "w:ID" for each worker. The value is "?" while a new server process waits for that worker to
+# report. Otherwise it has the time of the worker's last report, which successors of the server are
+# sure to have the worker's claims ("any", "replica" or ""), and the server's replication id. The
 # other fields describe the server process:
 #
 #     server     its run_id
 #     since      when it was first seen
 #     steps      the marker's count at that time
 #     deadline   until when workers are awaited
-#     doubt      ``since`` of the latest restart that counts
+#     doubt      ``since`` of the latest restart that may have lost claims
 RESTART_FUNCTIONS: Final = """
 local AWAITED_FOR, ABANDONED_AFTER = 15000, 60000
 local function read_hash(name)
@@ -178,6 +190,7 @@ end
 """
 """Lua functions for the hash of ``worker_notes``."""
 
+# The Lua variables and functions that the scripts on records share.
 _PRELUDE: Final = """
 local key, marker = KEYS[1], KEYS[2]
 local function now_ms()
@@ -241,6 +254,7 @@ end
 
 
 def _lua(body: str) -> str:
+    """Prepends the shared functions to a script, and replaces ``$state`` and the like by fields."""
     letters = {field.name.lower(): f"'{field}'" for field in (*RecordField, *MarkerField)}
     letters["any_content"] = f"'{ANY_CONTENT}'"
     return TOMBSTONE_FUNCTIONS + Template(_PRELUDE + NOTE_FUNCTIONS + body).substitute(letters)
@@ -253,7 +267,8 @@ def _script(body: str) -> Script:
 def _change(body: str) -> Script:
     """Builds a script that changes a record without incrementing the marker's counter.
 
-    The script fails on a closed partition, because a move of the ledger must not miss the change.
+    The script fails while the partition is closed for a move to another server (see ``moving``),
+    because the move must not miss the change.
     """
     return _script("open_directory(string.match(key, '^(.-):n:'))" + body)
 
@@ -266,10 +281,14 @@ def _group_script(body: str) -> GroupScript:
     return GroupScript(_lua("marker = KEYS[1]" + body))
 
 
-# Grants the exclusive right to send for the duration of a lease, or says why it is refused.
-# Shared keys: the marker and the hash of ``directory.loss_watch``. A member's: the record and
-# the note's. A shard does not have that hash, and ``highest_seen`` then says whether a loss is
-# known.
+# Grants the exclusive right to send for the duration of a lease, or says why it is refused. Each
+# reply has the marker's count, the position in the directory's change log, whether sending is on
+# hold after a loss of data, and then the answer that ``claims._read_claim`` parses.
+#
+# Shared keys: the marker, and the hash of ``directory.loss_watch``. A shard of a cluster does not
+# have that hash, so there the argument ``highest_seen`` says whether sending is on hold. Each
+# call's own keys: the record, and the two keys of the API's note.
+# ARGV: see ``ClaimSteps.claim``.
 CLAIM: Final = _group_script(
     WATCH_FUNCTIONS
     + RESTART_FUNCTIONS
@@ -489,8 +508,12 @@ end)
 """
 )
 
-# Writes the outcome together with its next step. Repeating it after a lost reply is safe.
-# Shared keys: the marker and the stream to the archiver, see ``stream``. A member's: the record.
+# Writes an attempt's outcome together with its next step. Each reply has the marker's count, and
+# "ok", or "lost" if the caller has lost its claim. Repeating it after a lost reply is safe.
+#
+# Shared keys: the marker, and the stream to the archiver (see ``stream``). Each call's own key: the
+# record.
+# ARGV: see ``OutcomeSteps._record``.
 RECORD: Final = _group_script("""
 local stream, retention, max_backlog, steps_seen = KEYS[2], unpack(ARGV, 1, 3)
 local now = string.format('%.0f', now_ms())
@@ -560,9 +583,9 @@ if dropped > 0 then redis.call('HINCRBY', marker, $dropped, dropped) end
 return replies
 """)
 
-# Marks a notification that never reached its queue as dead, unless a worker has claimed it.
-# With a stream entry it gets no dead letter. Without one, this returns 1 until its dead letter is
-# marked as published, and then 0. It returns -1 if a worker has had the id.
+# Marks a notification that never reached its queue as dead, unless a worker has claimed it. If the
+# caller passes an entry for the stream, no dead letter is needed. Returns 1 while a dead letter is
+# still to be published, -1 if a worker has claimed the id, and otherwise 0.
 # KEYS: the record and the stream
 END_UNQUEUED: Final = _change("""
 local content_hash, request_hash, queue, first_queued, tags, next_step, entry, kept = unpack(ARGV)
@@ -587,7 +610,8 @@ if state ~= 'dead' or owner then return -1 end
 return unpublished and 1 or 0
 """)
 
-# Gives a notification its final state, unless its record has changed since it was read.
+# Writes the final state that ``notify recover`` has chosen, and returns 1. Returns 0 instead if the
+# record has changed since it was read.
 # KEYS: the record, the note's two keys, and the stream
 END_RECOVERED: Final = _change("""
 local seen, known_hash, request_hash, generation, ending, fields, attempts, entry, kept =
@@ -631,7 +655,8 @@ return 1
 """)
 
 # Replaces a note by a cancelled record, which says nothing about its recipient.
-# KEYS: the record and the note's two keys. ARGV: the next step
+# KEYS: the record and the note's two keys.
+# ARGV: the next step
 CANCEL_NOTED: Final = _change("""
 local note, kept, now = redis.call('GET', KEYS[2]), redis.call('PTTL', KEYS[2]), now_ms()
 delete_note(KEYS[2], KEYS[3])
@@ -652,12 +677,14 @@ if not owner and next_step and cjson.decode(next_step).reason == 'cancelled' the
 end
 """)
 
+# The start of a script, which returns 0 unless the record is dead with the reason "lost".
 _IS_LOST: Final = """
 if form_of(key) ~= 'hash' then return 0 end
 local state, next_step = get($state, $next_step)
 if state ~= 'dead' or not next_step or cjson.decode(next_step).reason ~= 'lost' then return 0 end
 """
-# Returns 1 if the record is lost, and is that of the request with the two hashes in ARGV.
+# Returns 1 if the record has ended as lost, and belongs to the request that the caller describes.
+# ARGV: the request's content hash and request hash
 IS_LOST_REQUEST: Final = _script(
     _IS_LOST
     + """
@@ -669,14 +696,15 @@ return is_known(its_hash .. ',' .. (earlier_hashes or ''), ARGV[1], ARGV[2]) and
 # Deletes the record of a lost notification that no worker has ever claimed.
 REOPEN_LOST: Final = _change(_IS_LOST + "if not get($owner) then redis.call('DEL', key) end")
 
-# Adds entries to a history, one on each line, while the record's next step is unpublished.
+# Appends entries to a record's history, provided that its next step is unpublished.
+# ARGV: the generation, and the entries as JSON, one on each line
 ADD_EVENTS: Final = _change("""
 local generation, events = unpack(ARGV)
 if form_of(key) ~= 'hash' or get($generation) ~= generation or not get($unpublished) then return end
 for json in string.gmatch(events, '[^\\n]+') do add_to_history(json) end
 """)
 
-# Notes that RabbitMQ has confirmed the next step.
+# Records that RabbitMQ has confirmed the next step. ARGV: the generation and the attempt
 MARK_PUBLISHED: Final = _script("""
 local generation, attempt = unpack(ARGV)
 -- The message of the next attempt may have been claimed, or even sent, before this call.
@@ -713,7 +741,9 @@ redis.call('HSET', key, $released, '1', $lease_until, '0')
 return 'ok'
 """)
 
-# Opens a new generation for a dead letter. KEYS: the record
+# Opens a new generation for a dead letter. The reply begins with "ok", or with the reason for a
+# refusal: "sent", "in flight" or "conflict".
+# KEYS: the record
 REPLAY: Final = _change("""
 local generation, content_hash, retention, queue, first_queued, archived_attempt,
   archived_hash, details = unpack(ARGV)
@@ -771,7 +801,7 @@ redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
 return 1
 """)
 
-# Marks a routed run as cancelled, because it has been taken out of its digest.
+# Changes a routed record to cancelled, because its notification was taken out of its digest.
 # KEYS: the record and the stream
 RECORD_WITHDRAWN: Final = _change("""
 local entry, history = unpack(ARGV)
@@ -783,8 +813,8 @@ redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
 if entry ~= '' then redis.call('XADD', KEYS[2], '*', 'r', entry, 'h', history) end
 """)
 
-# Removes what could identify the recipient: provider responses and ids, the tags and the
-# details. State, generation and hash stay until the record expires, so no stray copy is sent.
+# Removes what could identify the recipient: provider responses and ids, the tags and the details.
+# State, generation and hash stay until the record expires, so no stray copy is sent.
 # KEYS: the record and the note's two keys
 ERASE: Final = _change("""
 delete_note(KEYS[2], KEYS[3])
@@ -802,7 +832,8 @@ redis.call('HDEL', key, $history_length, $tags, $details)
 return 1
 """)
 
-# A record changes its type when the notification is sent, so type and value are read in one step.
+# Returns a record's form ("hash", "string" or "none"), followed by its contents. A record changes
+# its type when the notification is sent, so type and value must be read in one atomic step.
 READ: Final = _script("""
 local form = form_of(key)
 if form == 'string' then return {form, get_text(key)} end
@@ -810,6 +841,7 @@ if form == 'hash' then return {form, unpack(redis.call('HGETALL', key))} end
 return {form}
 """)
 
+# Returns for each record the fields that ``records.read_summary`` parses.
 # KEYS: any number of records
 SUMMARIES: Final = _script("""
 local summaries = {}
@@ -828,7 +860,8 @@ return summaries
 """)
 
 # Returns the key and a short form of READ's reply for each record that has the tag.
-# KEYS: any number of records. ARGV: the tag
+# KEYS: any number of records.
+# ARGV: the tag
 SEARCH: Final = _script("""
 local found = {}
 for _, record in ipairs(KEYS) do
@@ -866,7 +899,7 @@ end
 return found
 """)
 
-# Notes that keys were lost until now. KEYS: a marker
+# Records that any key written before now may have been lost. KEYS: a marker
 MARK_LOSS: Final = _script("""
 local now = string.format('%.0f', now_ms())
 if redis.call('TYPE', key)['ok'] == 'string' and string.find(redis.call('GET', key), '^cluster')
@@ -879,15 +912,20 @@ local steps = math.max(redis.call('HINCRBY', key, $steps, 1), tonumber(now))
 redis.call('HSET', key, $steps, string.format('%.0f', steps), $intact_since, now)
 """)
 
-# ARGV: steps seen
+# Counts one step, which creates the marker if it is missing. Returns the new count in a list.
+# ARGV: the highest count that the caller has seen
 MARK: Final = _script("return {count_step(ARGV[1])}")
 
-# KEYS: the marker
+# Returns the marker's fields, and fails if the ledger is elsewhere. KEYS: the marker
 READ_MARKER: Final = _script("refuse_if_closed(key) return redis.call('HGETALL', key)")
 
-# Writes a worker's note, or removes it if ``policy`` is empty. Returns 1 if there was one.
-# KEYS: the hash of ``worker_notes``, and the marker. ARGV: the worker's id, the server's
-# appendfsync, 1 if replicas confirm each claim, and then counts of steps, each with its age
+# Writes a worker's entry in the hash of ``worker_notes``, or removes it if ``policy`` is empty. If
+# the worker has seen steps that a restart has lost, it records that too. Returns 1 if the entry
+# existed.
+#
+# KEYS: that hash, and the marker.
+# ARGV: the worker's id, the server's appendfsync (``policy``), 1 if replicas confirm each claim,
+# and then the counts of steps that the worker has seen, each with its age
 WRITE_WORKER_NOTE: Final = _script(
     RESTART_FUNCTIONS
     + """
@@ -922,18 +960,22 @@ if marker then refuse_if_closed(marker) end
 return redis.call('SET', key, 1, 'EX', 60)
 """)
 
-# With a cluster, the marker at home is "cluster|TIME": since then, home has lost no keys.
+# "Home" is the main Redis. While the ledger is on a cluster, home's marker is the string
+# "cluster|TIME", where TIME says since when home has lost no keys. This code reads that time into
+# ``since``, and fails if the ledger is at home or is being moved.
 _HOME: Final = """
 if redis.call('TYPE', key)['ok'] == 'hash' then error('ledger-is-home') end
 local since = string.match(redis.call('GET', key) or '', '^cluster|(%d+)')
 if not since then refuse_if_closed(key) end
 """
-# Returns that time, and fails unless the ledger is on the cluster. KEYS: home's marker
+# Returns since when home has lost no keys, and fails like _HOME. KEYS: home's marker
 READ_HOME: Final = _script(_HOME + "return since")
 
-# Home's part of a claim on a cluster. It writes, so that the replicas' confirmation proves that
-# what is read with it comes from the current primary. It fails like READ_HOME.
-# KEYS: home's marker, a key used only for this, and the hash of ``stores.directory.loss_watch``
+# Checks the main Redis for lost data, as part of a claim on a cluster. It returns the position in
+# the directory's change log and whether sending is on hold, and fails like _HOME. It also writes a
+# key, so that the replicas' confirmation proves that the reads in its round trip came from the
+# current primary.
+# KEYS: home's marker, a scratch key, and the hash of ``stores.directory.loss_watch``
 CHECK_HOME: Final = _script(
     WATCH_FUNCTIONS
     + _HOME
@@ -950,7 +992,8 @@ return {watch_restore(KEYS[3], ARGV[1])}
 READ_NOTE: Final = Script(NOTE_FUNCTIONS + "return get_note(KEYS[1], KEYS[2])")
 DELETE_NOTE: Final = Script(NOTE_FUNCTIONS + "delete_note(KEYS[1], KEYS[2])")
 
-# The first three arguments of these scripts identify the request.
+# The start of the next two scripts, which compares a request with the id's note. The first three
+# arguments identify the request: its content hash, its request hash and its ``send_at``.
 _REQUEST: Final = """
 local content_hash, request_hash, send_at = unpack(ARGV)
 local note = get_note(KEYS[2], KEYS[3])
@@ -965,8 +1008,9 @@ local function note_is_same()
 end
 """
 
-# Returns an ``IdUse``, and reserves a new id unless the pending note is empty.
-# KEYS: the record, the note's two keys, and the cancellations unless this is a shard
+# Returns the id's earlier use, as an ``IdUse``. A new id is reserved with a pending note, unless
+# that argument is empty.
+# KEYS: the record, the note's two keys, and on the main Redis the hash of cancellations
 RESERVE_ID: Final = _script(
     _REQUEST
     + """
@@ -1007,8 +1051,9 @@ return (found[1] or found[2]) and 'cancelled' or use
 """
 )
 
-# KEYS: the record and the note's two keys. An empty note means that the request failed. If a worker
-# has already created the record, the note is no longer needed.
+# Replaces a pending note with an accepted note. It deletes the note instead if that argument is
+# empty, which means that the request failed, or if a worker has already created the record.
+# KEYS: the record and the note's two keys
 SETTLE_ID: Final = _script(
     _REQUEST
     + """
@@ -1019,17 +1064,22 @@ return redis.call('SET', KEYS[2], accepted, 'EX', seconds)
 """
 )
 
-# KEYS: a sender's count
+# Adds to a sender's count of notifications in the bulk queues.
+# KEYS: the count.
+# ARGV: the number to add, the maximum, and the seconds to keep the count
 RECORD_MOVED: Final = Script("""
 local count, most, kept = unpack(ARGV)
 local moved = math.min((tonumber(redis.call('GET', KEYS[1])) or 0) + count, tonumber(most))
 redis.call('SET', KEYS[1], moved, 'EX', kept)
 """)
 
-# A token bucket, stored as the time when it is full again (GCRA). Takes as many of the wanted
-# tokens as there are or, if the fourth argument is 1, all of them while one is left. Returns how
-# many were taken, how many are left, and the time until the next token and until the bucket is
-# full.
+# Takes tokens from a token bucket, which is stored as the time when it is full again (GCRA). It
+# takes as many of the wanted tokens as there are. Returns how many were taken, how many are left,
+# and the times until the next token and until the bucket is full.
+#
+# KEYS: the bucket.
+# ARGV: the wanted number, the time to gain one token, the bucket's size, and 1 to take the whole
+# number if at least one token is left
 TAKE_TOKENS: Final = _script("""
 local wanted, interval, burst = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local now = now_ms()

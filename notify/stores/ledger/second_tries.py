@@ -1,7 +1,13 @@
-"""``PARTITION:again:ID``: the copy of a sent message, for a second try at another provider.
+"""Keeps a copy of a sent message in Redis, so that it can be tried again at another provider.
 
-RECORD stores it with the outcome. It is also the permit: CLAIM grants generation 2 of a sent id
-only by deleting it. So deleting the copy stops a second try that is already queued.
+A provider may accept an SMS or WhatsApp message, and later report it as undelivered. Notify can
+then send it through another provider, which is called a *second try*. By then RabbitMQ has deleted
+the message, so the Lua script ``RECORD`` stores a copy together with the first outcome, under
+``PARTITION:again:ID``. The archiver process publishes the copy when such a report arrives.
+
+The copy is also the permission for the second try. The script ``CLAIM`` lets a worker send an id
+that is already sent only if the copy exists, and then deletes the copy. So deleting the copy stops
+a second try that is already queued.
 """
 
 import json
@@ -18,9 +24,9 @@ _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class SecondTry(NamedTuple):
-    """The ``envelope`` to publish if the message is undelivered before ``until``.
+    """The message (``envelope``) to publish if the first try is reported undelivered by ``until``.
 
-    That is in so many ``seconds``.
+    ``seconds`` is the time from now to ``until``, for which Redis keeps the copy.
     """
 
     envelope: Envelope
@@ -28,7 +34,7 @@ class SecondTry(NamedTuple):
     seconds: float
 
     def to_argument(self) -> str:
-        """The milliseconds to keep the copy, a space, and its stored value."""
+        """Returns the argument for ``RECORD``: milliseconds to keep the copy, a space, the copy."""
         return f"{max(1, milliseconds(self.seconds))} {_encode(encode_parts(self.envelope))}"
 
 
@@ -45,7 +51,7 @@ class SecondTries:
         return decode(*json.loads(read.reply)) if read.reply else None
 
     def existing(self, ids: Collection[str]) -> set[str]:
-        """Returns those of the ids that have a copy, in one round trip."""
+        """Returns the ids for which a copy exists, in one round trip."""
         reads = {
             id: partition.own(Command[int]("EXISTS", _key(partition, id), read_only=True))
             for partition, own in self._partitions.group(ids).items()

@@ -1,15 +1,21 @@
-"""The stream in which records wait for the archiver. Each partition has one.
+"""The Redis stream in which notifications' results wait to be copied to the archive.
 
-The script ``RECORD`` appends to it in the step that writes the result, so there is never one
-without the other. An entry stays until it is committed to the archive. It needs no consumer group:
-what is in the stream is what is left to do, and saving a record twice does no harm.
-``END_UNQUEUED`` appends the record of a cancelled ``send_at``, which has no dead letter, and
-``END_RECOVERED`` the records of what was lost.
+The archive is the SQL database. Workers do not write their results there, but to this stream, and
+the archiver process moves them on. Each partition of the ledger (the notifications' state in Redis)
+has its own stream. An entry stays until it is committed to the archive. No consumer group is
+needed: the stream holds exactly what is left to do, and saving a record twice does no harm.
 
-An entry's id is the time of the result. Its field ``r`` is the JSON array from ``encode_entry``,
-to which later versions may only append. Its 14th item, if there is one, is an object with the
-optional fields that are set. ``h`` has the failed attempts, separated by commas. Ids never
-decrease, so they stay ahead after the clock was set back; the optional ``t`` is the clock's time.
+The Lua script ``RECORD`` appends the entry atomically with the result in the ledger.
+``END_UNQUEUED`` appends one for a scheduled notification that was cancelled before it was queued,
+and ``END_RECOVERED`` for a notification that was lost.
+
+An entry's id is the time of the result, and it has these fields:
+
+    r   the JSON array from ``encode_entry``, to which later versions may only append. Its 14th
+        item, if there is one, is an object with the optional fields that are set.
+    h   the failed attempts as JSON objects, separated by commas
+    t   optional: the server's time. Ids never decrease, so they are ahead of this time after the
+        clock was set back.
 """
 
 import json
@@ -32,15 +38,19 @@ from notify.stores.ledger.records import read_attempt
 from notify.stores.ledger.scripts import MarkerField
 from notify.stores.redis.connection import Command, SharedRedis
 
-# Reading so many blocks the server for a few milliseconds.
+# Entries per read. Reading this many blocks the server for a few milliseconds.
 BATCH_SIZE: Final = 1000
-# An entry's id is the time of its result or a moment later, so it is among the first from then on.
+# Where ``find`` looks for an entry: the range around the result's time, and the number of entries.
+# An entry's id is that time or a moment later, so the entry is among the first in the range.
 _SEARCHED_MS: Final = (-2, 1000)
 _SEARCHED_ENTRIES: Final = 250
+# Seconds by which an entry's id may be ahead of the clock, and still be taken as the time of
+# sending.
 _MOST_AHEAD: Final = 10.0
 _MAX_PROVIDER_ID: Final = 256
 UNSENT_SECOND_TRY: Final = State.UNDELIVERED
-"""The state of the entry that ends a second try which no provider took. No other entry has it."""
+"""The state of an entry which says that no provider accepted a second try (the resending of an
+undelivered message through another provider). No other entry has this state."""
 _STATES: Final = (State.SENT, State.WAITING, State.CANCELLED, UNSENT_SECOND_TRY, *CLOSED_STATES)
 _encode: Final = reused_encoder()
 
@@ -50,7 +60,10 @@ Entries = dict[str, NotificationRecord | None]
 
 
 class RecordStream:
-    """Reads and removes entries. Thread-safe. Every method raises ``LedgerUnavailable``."""
+    """Reads and removes the entries of all partitions' streams.
+
+    Thread-safe. Every method raises ``LedgerUnavailable``.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, of: Partitions | None = None) -> None:
         self._partitions = of or Partitions(redis, prefix=prefix)
@@ -61,7 +74,8 @@ class RecordStream:
     def lengths(self, on_error: Callable[[ShardUnavailable], None] | None = None) -> Lengths:
         """Returns the number of entries in each partition that has any.
 
-        With ``on_error``, the partitions of a shard that is unavailable are left out.
+        If a shard is unavailable, its error is raised. With ``on_error``, the error is passed to
+        that function instead, and the shard's partitions are left out.
         """
         reads = {p: p.own(Command[int]("XLEN", p.stream)) for p in self._partitions.all}
         try:
@@ -73,7 +87,7 @@ class RecordStream:
         return {each: read.reply for each, read in reads.items() if getattr(read, "reply", 0)}
 
     def dropped(self) -> int | None:
-        """Returns how many records never reached the archive; None while a partition cannot say."""
+        """Returns how many records never reached the archive; None if a partition is unreadable."""
         reads = [
             p.own(Command[str | None]("HGET", p.marker, MarkerField.DROPPED, optional=True))
             for p in self._partitions.all
@@ -84,7 +98,7 @@ class RecordStream:
         return sum(int(each.reply or 0) for each in reads) if is_known else None
 
     def read(self, partition: Partition, limit: int, after: str = "0") -> Entries:
-        """Returns a partition's oldest entries."""
+        """Returns up to ``limit`` of a partition's oldest entries, following the id ``after``."""
         entries: Entries = {}
         while (count := min(BATCH_SIZE, limit - len(entries))) > 0:
             batch = self._range(partition, f"({next(reversed(entries), after)}", "+", count)
@@ -99,7 +113,7 @@ class RecordStream:
         return min((instant_from_ms(id.partition("-")[0]) for id in firsts), default=None)
 
     def find(self, id: str, at: datetime) -> NotificationRecord | None:
-        """Returns the record of a result that the ledger wrote ``at`` a time, if it still waits."""
+        """Returns a notification's result from the time ``at``, if it is still in the stream."""
         first, last = (str(round(at.timestamp() * 1000) + each) for each in _SEARCHED_MS)
         entries = self._range(self._partitions.of(id), first, last, _SEARCHED_ENTRIES)
         start = f"[{json.dumps(id)},"
@@ -107,7 +121,7 @@ class RecordStream:
         return _decode(*own[-1]) if own else None
 
     def __iter__(self) -> Iterator[NotificationRecord]:
-        """Yields all records; those of a partition oldest first."""
+        """Yields all records, one partition after another, and each partition's oldest first."""
         for partition in self._partitions.all:
             batch = self.read(partition, BATCH_SIZE)
             while batch:
@@ -116,13 +130,16 @@ class RecordStream:
                 batch = self.read(partition, BATCH_SIZE, [*batch][-1]) if is_full else {}
 
     def remove(self, partition: Partition, entries: Entries) -> int:
-        """Removes entries, and counts the unreadable as lost. Returns how many were there."""
+        """Removes entries, and returns how many were still in the stream.
+
+        Unreadable entries are added to the count that ``dropped`` returns.
+        """
 
         def remove(server: SharedRedis) -> int:
             client: Any = server.client
             removed = int(client.xdel(partition.stream, *entries))
             dropped = sum(each is None for each in entries.values())
-            # During a move, the marker is no hash.
+            # While the ledger is moved, the marker (the hash with this count) is a string.
             if removed and dropped and client.type(partition.marker) != "string":
                 client.hincrby(partition.marker, MarkerField.DROPPED, dropped)
             return removed
@@ -152,7 +169,11 @@ def encode_entry(
     provider_id: str = "",
     extras: Mapping[str, Any] | None = None,
 ) -> str:
-    """Returns an entry's field ``r``. ``masked`` is the recipient, ``accepted`` epoch seconds."""
+    """Returns the JSON for an entry's field ``r``.
+
+    ``masked`` is the masked recipient, ``recipient_key`` the recipient's hash, and ``accepted`` the
+    time of acceptance in epoch seconds.
+    """
     values = (
         *(id, generation, state, channel, priority, masked, recipient_key, accepted),
         *(template, dict(labels), callback, provider, provider_id[:_MAX_PROVIDER_ID]),
@@ -167,6 +188,7 @@ def _clock_time(at: datetime, fields: Mapping[str, str]) -> datetime:
 
 
 def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
+    """Parses the stream entry with the id ``entry``. Returns None if it is unreadable."""
     try:
         at = instant_from_ms(entry.partition("-")[0])
         values = json.loads(fields["r"])

@@ -1,7 +1,10 @@
-"""The partitions in which a worker has stopped claiming, because their shard has failed it.
+"""Lets a worker stop using the part of a Redis Cluster that has failed, until that part recovers.
 
-For a shard this does what pausing the queue does for a single Redis. Only the notifications of
-these partitions wait, and none of them occupies the worker until a timeout.
+Before each send, a worker must write a claim (its exclusive right to send) to Redis. On a cluster,
+a notification's id chooses one of sixteen partitions, each of which is on one shard. When a shard
+fails, the worker *suspends* the partition: further claims there fail at once, without occupying the
+worker until a timeout. Only the notifications of suspended partitions have to wait. With a single
+Redis, the worker pauses its whole queue instead.
 """
 
 import logging
@@ -22,7 +25,8 @@ _CHECK_EVERY: Final = 0.5
 class Suspensions:
     """Tracks the suspended partitions, and probes each in the background.
 
-    Thread-safe. A suspension lasts until a thread has called ``recover`` without an error.
+    A suspension lasts until its background thread has called ``recover`` without an error.
+    ``count`` is the total number of partitions. Thread-safe.
     """
 
     def __init__(self, count: int, recover: Callable[[Partition], None]) -> None:
@@ -33,6 +37,7 @@ class Suspensions:
         """The first error of each suspended partition, and its time."""
 
     def begin(self, partition: Partition, error: ShardUnavailable) -> None:
+        """Suspends a partition and starts probing it, unless it is suspended already."""
         cause = error, time.monotonic()
         if self.causes.setdefault(partition, cause) is cause:
             fields = event(partition=partition.number, shard=error.shard, why=error.problem)
@@ -42,7 +47,10 @@ class Suspensions:
             ).start()
 
     def check(self, partition: Partition) -> None:
-        """Raises ``ShardUnavailable`` for a suspended partition, after ``check_any``."""
+        """Raises ``ShardUnavailable`` if the partition is suspended.
+
+        If all partitions are suspended, it raises the error of ``check_any`` instead.
+        """
         if cause := self.causes.get(partition):
             self.check_any()
             error, since = cause
@@ -71,7 +79,8 @@ class Suspensions:
                 continue
             del self.causes[partition]
             log.info("partition resumed", extra=event(partition=partition.number))
-            # A claim that was under way may have failed since the call above.
+            # A claim that was under way may have failed since the call above. Call ``recover`` once
+            # more, because it also releases such claims.
             try:
                 self._recover(partition)
             except ShardUnavailable as error:

@@ -1,16 +1,17 @@
-"""Notes of the notifications that wait before their first attempt.
+"""Keeps a note in Redis of each notification that has to wait before its first attempt.
 
-A recipient's throttle delays such a notification, or it waits for a provider. It has not been
-claimed, so the ledger has no record of it. The notes let a lookup find it by its id or its
-recipient. They only inform, and they expire on their own. A note is a JSON array to which later
-versions may only append.
+Such a notification waits for the throttle, which limits the messages to one recipient, or for a
+provider. The ledger has a record of a notification only once a worker has claimed it for sending,
+so lookups would know nothing of this wait. A *note* lets them find the notification by its id or
+its recipient. Notes do not affect sending, and they expire on their own. A note is a JSON array to
+which later versions may only append.
 
 | key | content |
 |---|---|
 | ``held:ID`` | the note |
-| ``held-for:HASH`` | a recipient's ids, by the end of their waits |
+| ``held-for:HASH`` | the ids that wait for one recipient, sorted by the end of their waits |
 | ``held-in:QUEUE`` | a work queue's ids that wait for another cause than the throttle |
-| ``held-over:QUEUE`` | exists while more of those wait than get a note |
+| ``held-over:QUEUE`` | exists while some of those have no note, because of ``MAX_WAITS`` |
 """
 
 import json
@@ -27,14 +28,16 @@ from notify.stores.directory.erasures import mark_key
 from notify.stores.ledger.partitions import scan_names
 from notify.stores.redis.connection import Command, Script, SharedRedis
 
-# A notification that returns from its delay queue may still wait behind a backlog.
+# How long a note outlasts its wait, because the notification may then queue behind a backlog.
 _KEPT_LONGER: Final = timedelta(hours=1)
 MAX_WAITS: Final = 10_000
-"""So many notifications of a work queue get the note of a wait at one time."""
+"""The most notes that a work queue has at one time for waits that are not due to the throttle."""
 # Seconds for which a wait that is over still counts towards ``MAX_WAITS``.
 _COUNTED_LONGER: Final = 60
 
-# KEYS: the note, the recipient's ids, and the mark of the recipient's erasure
+# The start of both scripts. No note is written if the recipient's data was erased after the
+# notification was created.
+# KEYS: the note, the recipient's ids, and the time of that erasure
 _FUNCTIONS: Final = """
 local id, note, ends, kept, expired, created = unpack(ARGV)
 local function is_erased()
@@ -50,9 +53,11 @@ local function write()
   keep(KEYS[2])
 end
 """
+# Writes the note of a wait for the throttle.
 _RECORD: Final = Script(_FUNCTIONS + "if not is_erased() then write() end")
-# Further KEYS: the queue's ids, and the mark of their overflow. Returns 0 if there is no room.
-# A throttle's note stays, because a recovery needs it.
+# Writes the note of a wait for another cause. Returns 0 if the queue has too many notes, and
+# otherwise 1. It never replaces a throttle's note, because ``notify recover`` needs that.
+# Further KEYS: ``held-in`` and ``held-over``
 _RECORD_WAIT: Final = Script(
     _FUNCTIONS
     + """
@@ -78,8 +83,8 @@ return 1
 class WaitNote:
     """The note of a notification that waits for its recipient's throttle, or for a provider.
 
-    The wait began ``at`` a time, and the throttle holds the notification ``until`` another. Unless
-    the wait is ``by_throttle``, both times are equal.
+    ``at`` is when the wait began. If the wait is ``by_throttle``, ``until`` is when it ends.
+    Otherwise ``until`` equals ``at``.
     """
 
     at: datetime
@@ -106,11 +111,14 @@ class WaitNotes:
         self._prefix = prefix
 
     def record(self, envelope: Envelope, now: datetime, seconds: float) -> None:
-        """Records that the throttle delays a notification for so many seconds."""
+        """Records that the throttle delays a notification for ``seconds``."""
         self._redis.run(_RECORD, *self._writing(envelope, now, seconds, by_throttle=True))
 
     def record_wait(self, envelope: Envelope, now: datetime, seconds: float) -> bool:
-        """Notes a wait for another cause. Returns False if its queue has ``MAX_WAITS`` already."""
+        """Records a wait that is not due to the throttle.
+
+        Returns False, and writes no note, if the work queue already has ``MAX_WAITS`` such notes.
+        """
         keys, arguments = self._writing(envelope, now, seconds, by_throttle=False)
         keys += self._counted(*envelope.queue), self._overflow(*envelope.queue)
         arguments += now.timestamp() - _COUNTED_LONGER, MAX_WAITS, int(seconds) + _COUNTED_LONGER
@@ -145,11 +153,11 @@ class WaitNotes:
         return bool(queues and self._execute("EXISTS", *starmap(self._overflow, queues)))
 
     def get(self, id: str) -> WaitNote | None:
-        """Returns the latest delay of a notification, which may be over."""
+        """Returns the note of a notification's latest wait, which may be over."""
         return self.get_many([id]).get(id)
 
     def get_many(self, ids: Sequence[str]) -> dict[str, WaitNote]:
-        """Like ``get``, for those that have one, in one round trip."""
+        """Returns the notes of the ids that have one, by id, in one round trip."""
         notes = self._execute("MGET", *map(self._key, ids)) if ids else []
         return {id: _read_note(each) for id, each in zip(ids, notes, strict=True) if each}
 
@@ -158,12 +166,16 @@ class WaitNotes:
         return scan_names(self._redis, self._key(""))
 
     def ids(self, channel: str, recipient: str, limit: int | None = None) -> list[str]:
-        """Returns the ids that were delayed for a recipient lately, the longest delay first."""
+        """Returns the ids that were recently delayed for a recipient, the latest end first."""
         last = -1 if limit is None else limit - 1
         return list(self._execute("ZREVRANGE", self._index(channel, recipient), 0, last))
 
     def erase(self, channel: str, recipient: str) -> None:
-        """Removes a recipient's notes. The mark of the erasure prevents new ones."""
+        """Removes a recipient's notes.
+
+        The time of the erasure, which is stored elsewhere, keeps older notifications from getting
+        new notes.
+        """
         notes = map(self._key, self.ids(channel, recipient))
         self._execute("DEL", self._index(channel, recipient), *notes)
 

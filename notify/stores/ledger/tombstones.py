@@ -1,16 +1,23 @@
-"""Tombstones: the remains of finished records after ``compaction``, in a fifth of the space.
+"""The format of tombstones, and the Lua functions that read them.
 
-A key costs more than a sent record's content, so dozens of tombstones share a small hash, which
-Redis stores as one packed list. The hash ``PREFIX:compacted`` says how many of these ``buckets``
-there are. Their number grows by linear hashing, one bucket at a time, and a lookup reads one field.
+Redis keeps a record of each finished notification, so that a duplicate is recognized. To save
+memory, ``compaction`` can replace the record with a *tombstone*, which takes a fifth of the space.
+It has only what is needed to recognize duplicates, and nothing about the recipient, the provider or
+the labels.
+
+A Redis key costs more memory than a finished record's content. So dozens of tombstones share a
+small hash, a *bucket*, which Redis stores as one packed list. The hash ``PREFIX:compacted`` has the
+number of buckets. That number grows by linear hashing, one bucket at a time, and a lookup reads one
+field.
 
     key     PREFIX:compacted:NUMBER
     field   the first 12 bytes of the id's SHA-1. Bytes 1 to 4 choose the bucket, and the last byte
-            the partition.
+            chooses the ledger's partition on a cluster.
     value   expiry in seconds (4 bytes), time in milliseconds (6), generation (2), attempt (2),
             state (1), the content's hash (16), and the request hash (8) if there is one
 
-Numbers are big-endian. A tombstone says nothing about the recipient, the provider or the labels.
+Numbers are big-endian. The generation is the number of the send under this id, which a replay
+raises.
 """
 
 from typing import Final
@@ -66,4 +73,9 @@ local function read_tombstone(record)
     time, ENDINGS[ending], request_hash ~= '' and request_hash .. ',' or '')
 end
 """
-"""Lua functions for every script that reads a record."""
+"""Lua functions for every script that reads a record.
+
+``read_tombstone`` takes a record's key, and returns the tombstone in the form of a finished
+record's string. ``refuse_if_closed`` fails the script while the ledger is on another server or
+being moved.
+"""

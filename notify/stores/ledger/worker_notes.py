@@ -1,13 +1,20 @@
-"""``PARTITION:workers``: the workers' notes, which show whether a restart may have lost claims.
+"""Finds out whether a restart or a failover of Redis may have lost claims.
 
-A new Redis process, after a restart or a failover, may lack its predecessor's last writes. Only the
-worker that made a lost claim can know of it. So a worker has a durable note before its first claim,
-renews it, and removes it when it stops cleanly. A new process awaits the worker of each note:
+A claim is a worker's exclusive right to send a notification. A new Redis process may lack its
+predecessor's last writes, and if a claim is among them, a redelivered message could be sent twice.
+Only the worker that made the claim can know of the loss.
 
-- If each returns, and none has seen a step that the process lacks, no claim was lost.
-- Otherwise the restart *counts*. CLAIM then takes a redelivered message from before it for unknown.
+So each worker registers with a *note* in the hash ``PARTITION:workers`` of each of the ledger's
+partitions. The note is made durable before the worker's first claim, is renewed regularly, and is
+removed when the worker stops cleanly. After a restart, redelivered messages wait until the worker
+of each note has reported back:
 
-Nobody is awaited whose claims were on disk or on the promoted replica before it sent.
+- If every worker reports, and none has seen a write that Redis now lacks, no claim was lost.
+- Otherwise the restart *counts* as a loss. The script ``CLAIM`` then records an unknown outcome
+  for each redelivered message from before the restart.
+
+A worker is not waited for if its claims were always on disk, or on the promoted replica, before it
+sent.
 """
 
 import secrets
@@ -26,13 +33,13 @@ from notify.stores.redis.connection import Command
 from notify.stores.redis.durability import fsync_policy
 
 RENEW_EVERY: Final = 5.0
-"""Seconds. ``scripts.RESTART_FUNCTIONS`` awaits a worker three times as long."""
-# A worker relies on its note for half as long as other workers leave it alone.
+"""Seconds between renewals. After a restart, Redis waits three times as long for a worker."""
+# Seconds for which a worker relies on its note. Other workers delete a note after twice as long.
 _VALID_FOR: Final = 30.0
 
 
 class WorkerNotes:
-    """One worker's notes, which it has from ``begin`` until ``end``. Thread-safe."""
+    """Maintains one worker's note in each partition, from ``begin`` until ``end``. Thread-safe."""
 
     def __init__(self, partitions: Partitions) -> None:
         self._partitions = partitions
@@ -46,7 +53,7 @@ class WorkerNotes:
         self._settings = settings
 
     def renew(self) -> None:
-        """Writes the notes. On a server that is unavailable, the next claim does so."""
+        """Writes the notes. If a server is unavailable, the next claim there writes its note."""
         self._on_each_server(self._renew)
 
     def end(self) -> None:
@@ -60,7 +67,7 @@ class WorkerNotes:
             in_thread(self._renew, [partition])
 
     def expire(self, partition: Partition) -> None:
-        """Has the note renewed before the next claim, which may reach another server."""
+        """Forces a renewal before the next claim, because that claim may reach another server."""
         self._valid_until.pop(partition, None)
 
     def _on_each_server(self, work: Callable[[Sequence[Partition]], None]) -> None:
@@ -84,7 +91,8 @@ class WorkerNotes:
         partitions, began = self._partitions, time.monotonic()
         try:
             policy = partitions.on_server(own[0], lambda server: fsync_policy(server.client))
-            # Without the setting, a replica that has dropped out would no longer be waited for.
+            # Only an explicit redis.replicas guarantees that a replica has each claim. By default,
+            # claims stop waiting for a replica that has dropped out.
             is_confirmed = bool(self._settings.replicas)
             self._durable.difference_update(self._write(own, policy, is_confirmed))
             # A server that never calls fsync could not confirm the notes, and must still be used.
@@ -105,7 +113,11 @@ class WorkerNotes:
         self._write(own, "", is_confirmed=False)
 
     def _write(self, own: Sequence[Partition], policy: str, is_confirmed: bool) -> list[Partition]:
-        """Writes the notes, or removes them without a ``policy``. Returns where there was none."""
+        """Writes the notes, and returns the partitions that had no note of this worker.
+
+        ``policy`` is the server's ``appendfsync``; if it is empty, the notes are removed instead.
+        ``is_confirmed`` says that replicas acknowledge every claim.
+        """
         commands: dict[Partition, Command[int]] = {}
         for each in own:
             seen = [part for pair in each.sightings() for part in pair]

@@ -1,6 +1,10 @@
-"""Rate limits, daily caps, throttles and circuit breakers, shared by all workers.
+"""Rate limits, quotas, throttles and circuit breakers, which all workers share through Redis.
 
-Touches Redis, through ``notify.stores.redis.connection``, and no third-party package of its own.
+Start with the module ``limits``, whose Lua is in ``scripts``. The package also tracks *streaks*,
+which are series of failures without a success, to recognize a failing provider even when there is
+little traffic: see ``streaks`` and ``provider_health``.
+
+It uses Redis through ``notify.stores.redis``, and no third-party package of its own.
 """
 
 from notify.stores.limits.limits import Limits

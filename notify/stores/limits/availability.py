@@ -1,4 +1,10 @@
-"""Whether a provider may be used now, given its settings and its state in Redis. Pure."""
+"""Decides whether a provider may be given a notification now.
+
+A provider is a service that sends for us, such as an SMS gateway. It can be unavailable because an
+operator has disabled or is draining it, because its circuit breaker is open after many failures, or
+because it has reached its daily cap. ``status_of`` derives that from the provider's settings and
+its state in Redis, and workers choose a provider by the result. The module does no I/O.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,9 +19,10 @@ class Availability(StrEnum):
 
     USABLE = "usable"
     ON_TRIAL = "on trial"
-    """The breaker is half open: only the worker with the permit sends, one message at a time."""
+    """The circuit breaker is half open: one worker at a time may send a message as a trial."""
     DRAINING = "draining"
-    """The provider gets only the notifications that it may have received already."""
+    """An operator is taking the provider out of use. It gets only the retries of notifications that
+    it may have received already."""
     BREAKER_OPEN = "breaker open"
     DISABLED = "disabled"
     EXHAUSTED = "daily cap reached"
@@ -23,18 +30,21 @@ class Availability(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProviderStatus:
-    """A provider's weight and availability, which routing uses to choose a provider.
+    """A provider's weight and availability, by which a worker chooses among providers.
 
-    Without weights, the order of the configuration decides.
+    ``weight`` is the provider's relative share of the traffic. Without weights, the order in the
+    configuration decides.
     """
 
     name: str
     weight: float | None = None
     availability: Availability = Availability.USABLE
     bypass: bool = False
-    """Whether a first attempt may pass its breaker, if no other provider can take it."""
+    """Whether an urgent first attempt may ignore the provider's breaker, if no other provider can
+    take it."""
     quota_reached: bool = False
     has_accounts: bool = False
+    """Whether the provider sends only for tenants, each of which has its own account there."""
 
     @property
     def takes_some(self) -> bool:
@@ -56,6 +66,7 @@ def status_of(provider: AnyProvider, state: ProviderState, *, urgent: bool) -> P
 
 
 def _is_exhausted(limits: LimitSettings, state: ProviderState, urgent: bool) -> bool:
+    """Returns whether the daily cap is used up. Part of the cap is reserved for urgent sends."""
     if limits.daily is None:
         return False
     only_for_urgent = state.daily_normal >= limits.for_normal(limits.daily)

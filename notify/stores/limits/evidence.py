@@ -1,7 +1,13 @@
-"""What a failed attempt or an ``undelivered`` receipt says about its provider. Pure.
+"""Classifies failures by what they say about the health of the provider.
 
-A listed code only changes how many failures are needed. Every failure counts somewhere, except an
-opt-out or a block.
+A failure is a failed attempt to send, or a provider's later report (a *receipt*) that a message was
+undelivered. Failures that no success has followed add up to a *streak*, which marks the provider as
+failing; see ``streaks``. The kind of a failure decides how many are needed: three outages are
+enough, but it takes twenty refused recipients.
+
+A provider's configuration lists known error codes and their meanings. Such lists are never
+complete, so a listed code only changes how many failures are needed. Every failure counts towards
+some streak, except an opt-out or a block. The module does no I/O.
 """
 
 from enum import StrEnum
@@ -25,23 +31,24 @@ class FailureKind(StrEnum):
     SILENCE = "silence"
     """No response, so that the outcome is unknown, or a failure that used up the deadline."""
     ACCOUNT = "account"
-    """A refusal that a list attributes to our account, or a rate limit that has lasted."""
+    """A refusal whose code is listed as a problem of our vendor account, or a lasting rate
+    limit."""
     REFUSAL = "refusal"
     """Any other refusal. It may depend on the sender or the destination."""
     LIMITED = "limited"
     """A rate limit."""
     DEFERRED = "deferred"
-    """What looks like greylisting."""
+    """A temporary refusal that looks like greylisting, or the limit of one sender or region."""
     UNEXPLAINED = "unexplained"
-    """A permanent refusal that no list explains."""
+    """A permanent refusal with a code that is not listed."""
     RECIPIENT = "recipient"
-    """A listed refusal of the recipient or the content."""
+    """A refusal whose code is listed as a problem of the recipient or the content."""
     BLAMED = "blamed"
-    """A receipt that blames our account or sender."""
+    """A receipt that blames our vendor account or our sender."""
     UNDELIVERED = "undelivered"
     """Any other receipt that says that the message did not arrive."""
     MISSING = "missing"
-    """An interim receipt, which no final one has followed within ``RECEIPT_WITHIN``."""
+    """An interim receipt that no final receipt has followed within ``RECEIPT_WITHIN``."""
 
 
 NEEDED: Final = dict.fromkeys(FailureKind, 3) | {
@@ -51,31 +58,34 @@ NEEDED: Final = dict.fromkeys(FailureKind, 3) | {
     FailureKind.MISSING: 20,
     FailureKind.RECIPIENT: 20,
 }
-"""How many failures of this kind make a streak. ``Results.fail`` says which are different."""
+"""How many distinct failures of each kind make a streak. ``Results.fail`` defines "distinct"."""
 RECEIPT_WITHIN: Final = 60.0
-"""The seconds after which a message without a final receipt is judged."""
+"""The seconds after which a message's final receipt counts as missing."""
 PATIENCE: Final = {
     FailureKind.LIMITED: 300.0,
     FailureKind.DEFERRED: 900.0,
     # When our API stops, the messages of its last seconds have only their interim receipts.
     FailureKind.MISSING: 2 * RECEIPT_WITHIN,
 }
-"""For how many seconds these must go on before they count. A healthy provider causes them too."""
+"""For how many seconds failures of these kinds must go on before they count, because a healthy
+provider causes them briefly too."""
 OVERDUE_AFTER: Final = 300.0
-"""The age from which a retry that is still rate-limited or greylisted counts at once."""
+"""The age in seconds from which a retry that is still rate-limited or greylisted counts at once."""
 OF_RECEIPTS: Final = frozenset({FailureKind.BLAMED, FailureKind.UNDELIVERED, FailureKind.MISSING})
+"""The kinds of failure that come from receipts, and not from attempts."""
 OF_ANY_DESTINATION: Final = frozenset(
     {FailureKind.OUTAGE, FailureKind.SILENCE, FailureKind.ACCOUNT, FailureKind.LIMITED}
 )
-"""The failures that an unusual destination does not explain."""
+"""The kinds of failure that an unusual destination, such as a rare country, cannot explain."""
 LOSES_MESSAGES: Final = OF_RECEIPTS | {FailureKind.SILENCE, FailureKind.UNEXPLAINED}
-"""The failures after which no other provider gets the message in time."""
+"""The kinds of failure after which the message cannot fail over to another provider in time."""
 
 
 def evidence_of(failure: DeliveryFailure, *, overdue: bool = False) -> FailureKind:
     """Classifies a failed attempt.
 
-    ``overdue`` says that the notification has ended with it, or is a retry after ``OVERDUE_AFTER``.
+    ``overdue`` says that this failure has ended the notification, or that the notification is still
+    being retried after ``OVERDUE_AFTER``. A temporary refusal then counts without ``PATIENCE``.
     """
     if isinstance(failure, UnknownOutcome):
         return FailureKind.SILENCE
@@ -100,8 +110,9 @@ def evidence_of(failure: DeliveryFailure, *, overdue: bool = False) -> FailureKi
 def evidence_of_receipt(reason: str | None, *, urgent: bool = False) -> FailureKind | None:
     """Classifies an ``undelivered`` receipt by its reason.
 
-    None if it blames the recipient, unless the message was ``urgent``: a campaign may go to many
-    dead numbers, but people ask for login codes with their phones at hand.
+    Returns None if the receipt blames the recipient, because a campaign may go to many dead
+    numbers. For an ``urgent`` message such a receipt counts too, because people ask for login codes
+    with their phones at hand.
     """
     if not urgent and reason in (Reason.RECIPIENT_REFUSED, Reason.RECIPIENT_UNAVAILABLE):
         return None

@@ -1,12 +1,21 @@
-"""``Limits``: what may be sent now, and through which provider, agreed among all workers.
+"""Decides what may be sent now, with limits that all workers share through Redis.
 
-A send within the limits of an account:
+A worker consults ``Limits`` before a send, and reports the result afterwards. The class covers:
 
-    answer = limits.reserve(account, settings, cost=1, priority="normal", lease=60)
+- each provider's rate, concurrency, daily cap and rolling quotas (``reserve``)
+- the throttle, which limits the messages to one recipient (``throttle``)
+- caps on the messages to a country or a prefix of phone numbers (``count_in``)
+- pauses for *receivers*, which are recipients' own URLs, as for webhooks (``enter_receiver``)
+- each provider's circuit breaker, and its *streaks* of failures without a success (``report``)
+- the operator's mode for a provider: enabled, draining or disabled (``set_mode``)
+
+A send within a provider's limits looks like this:
+
+    answer = limits.reserve(provider_ref, settings, cost=1, priority="normal", lease=60)
     time.sleep(answer.wait)  # until the slot begins, or until it makes sense to ask again
     if isinstance(answer, Granted):
         send()
-        limits.release(account, answer, settings, unused=False)
+        limits.release(provider_ref, answer, settings, unused=False)
 """
 
 import hashlib
@@ -43,14 +52,15 @@ from notify.stores.redis.connection import Command, Script, SharedRedis
 
 _LONGEST_PAUSE = 300.0
 _SHORTEST_PAUSE = 0.05
-# The first pause of a receiver that gives no answer; it doubles after each trial that fails.
+# The first pause of a receiver that gives no response. It doubles after each trial that fails.
 _FIRST_SILENCE = 5.0
-# So many silent sends in a row pause a URL, and so many silent URLs their server.
+# The number of unanswered sends in a row that pause a URL, and of such URLs that pause their
+# server.
 _SILENT_URL = 3
 _SILENT_SERVER = 10
-# How long a notification waits for the outcome of another one's trial.
+# How long a notification waits while another notification is being sent as a trial.
 _TRIAL_WAIT = 1.0
-# Microseconds. A clock that is further behind its last reading was put back.
+# Microseconds. If the clock is further than this behind the last ``instant``, it was set back.
 _SAME_INSTANT = 100_000
 
 Report = tuple[Mapping[str, Sample], Mapping[str, BreakerSettings]]
@@ -93,12 +103,14 @@ class Limits:
         lease: float,
         unless: str | None = None,
     ) -> Granted | Denied:
-        """Reserves one send in all of the account's limits, or in none.
+        """Reserves one send in all of the provider's limits, or in none.
 
-        Slots are given out a little ahead, so that threads that wake up late do not lower the rate:
-        0.25 s ahead for normal notifications and 5 s for urgent ones. An urgent one therefore waits
-        only for the slots that normal ones took within that quarter second, the last of which may
-        be long if its cost is high. Bulk gets nothing while another priority waits to ask again.
+        The rate is divided into *slots*, the times at which sends may start. Slots are given out a
+        little ahead, so that threads that wake up late do not lower the rate: 0.25 s ahead for
+        normal notifications and 5 s for urgent ones. An urgent notification therefore waits only
+        for the slots that normal ones took within that quarter second, the last of which may be
+        long if its cost is high. Bulk notifications get no slot while a denied caller of another
+        priority waits to ask again.
 
         ``cost`` is in the unit of the rate and the daily cap. The token that counts the send as in
         flight expires ``lease`` seconds after the slot.
@@ -165,7 +177,7 @@ class Limits:
         unused: bool,
         optional: bool = False,
     ) -> list[Command[Any]]:
-        """Like ``release``, as commands that share the round trip of another step."""
+        """Like ``release``, but returns the commands, so that they can share a round trip."""
         commands = self._release_pace(provider_ref, granted, limits, unused, optional)
         if granted.lease_end and limits.quota:
             keys, quotas = self._quotas(provider_ref, limits)
@@ -214,12 +226,13 @@ class Limits:
     def slow_down(
         self, provider_ref: ProviderRef, limits: LimitSettings, *, retry_after: float | None
     ) -> None:
-        """Lowers the rate, because the provider says it gets too much (HTTP 429, SMTP 421).
+        """Lowers the rate, because the provider says that it gets too much (HTTP 429, SMTP 421).
 
-        Nothing is granted for ``retry_after`` seconds, 300 at most. Then the rate starts at half of
-        what it was and is back after 2 s; after 8 s the slow-down is over. Another refusal in that
-        time halves the rate again and doubles the time of recovery, up to a minute. So the rate
-        stays near what the provider accepts, with a refusal now and then (as in TCP, RFC 9438).
+        Nothing is granted for ``retry_after`` seconds, 300 at most. Then sending resumes at half of
+        the former rate, and reaches that rate again after 2 s. After 8 s the slow-down is over.
+        Another refusal in that time halves the rate again and doubles the time of recovery, up to a
+        minute. So the rate stays near what the provider accepts, with an occasional refusal (as in
+        TCP, RFC 9438).
 
         Without ``retry_after`` the pause is 1 s. It doubles, up to 10 s, whenever the provider
         has accepted nothing since its last refusal; such a refusal does not lower the rate. If no
@@ -244,14 +257,16 @@ class Limits:
         unless: str | None = None,
         provisional: bool = False,
     ) -> float | None:
-        """Counts a notification for its recipient and returns 0, or the seconds to wait.
+        """Counts a notification in its recipient's throttle, and returns 0, or the seconds to wait.
 
-        If any window is full, nothing is counted. An ``id`` is counted only once, so retries and
-        duplicates take no more room. ``urgent`` notifications are counted apart from the others, so
-        that they never wait behind them.
+        A throttle has *windows*, each of which allows a number of messages per period. If any
+        window is full, nothing is counted. An ``id`` is counted only once, so retries and
+        duplicates take no more room. ``urgent`` notifications are counted separately, so that they
+        never wait behind the others.
 
-        A ``provisional`` count lasts until ``settle_throttle_command``. The result is None if a
-        window is full only because of such counts.
+        A ``provisional`` count is for a notification that may not be attempted after all, and is
+        confirmed or undone by ``settle_throttle_command``. The result is None if a window is full
+        only because of such counts.
         """
         if not (keys := self._throttle_keys(channel, recipient, content_hash, settings, urgent)):
             return 0.0
@@ -312,9 +327,10 @@ class Limits:
     def count_in(
         self, windows: Sequence[CapWindow], id: str, *, unless: str
     ) -> tuple[CapWindow | None, list[CapWindow]]:
-        """Counts a notification in all windows, or returns the first that is full.
+        """Counts a notification in all of a destination's caps, unless one of them is full.
 
-        An ``id`` is counted only once. The second result has the windows that did not have it yet.
+        Returns the first full window or None, and the windows in which this call has counted the
+        notification. An ``id`` is counted only once in a window.
         """
         keys = [*map(self._window_key, windows), unless]
         values = [value for each in windows for value in (each.messages, _micros(each.per))]
@@ -331,8 +347,9 @@ class Limits:
         """Asks whether a notification may be sent to a recipient's own URL now.
 
         After a pause, one send at a time is let through as a trial. The trial ends with
-        ``report_receiver_command`` or ``leave_receiver``, or after ``lease`` seconds. A URL that
-        ``has_responded`` to its last send does not wait for a pause of its server.
+        ``report_receiver_command`` or ``leave_receiver``, or after ``lease`` seconds.
+        ``has_responded`` says that the URL answered its last send, in which case a pause of its
+        whole server does not apply to it.
         """
         keys = self._receiver_keys(url) + ([] if unless is None else [unless])
         values = (_micros(lease), _micros(_TRIAL_WAIT), _micros(_LONGEST_PAUSE), int(has_responded))
@@ -358,11 +375,13 @@ class Limits:
         """Returns the command that reports the result of a send to a recipient's own URL.
 
         A URL that is ``busy`` (HTTP 429, or 503 with a time) pauses for ``retry_after`` seconds: 1
-        by default, 300 at most. After 3 sends in a row without an answer it is paused for 5 s, and
-        after each failed trial for twice as long, 300 s at most. Its whole server is paused in the
-        same way when 10 of its URLs were silent and none answered in between. Silence does not
-        count against the server if the ``server_responds`` to other sends. If a pause begins,
-        ``on_pause`` is called with its length.
+        by default, 300 at most. A send is ``silent`` if it gets no response. After 3 silent sends
+        in a row the URL is paused for 5 s, and after each failed trial for twice as long, 300 s at
+        most.
+
+        The URL's whole server is paused in the same way when 10 of its URLs were silent and none
+        answered in between. Silence does not count against the server if ``server_responds`` says
+        that it answers other sends. If a pause begins, ``on_pause`` is called with its length.
         """
         busy = min(retry_after, _LONGEST_PAUSE) if retry_after and retry_after > 0 else 1.0
         pauses = _micros(busy), _micros(_FIRST_SILENCE), _micros(_LONGEST_PAUSE)
@@ -388,7 +407,7 @@ class Limits:
         self._run(scripts.LEAVE_RECEIVER, self._receiver_keys(url))
 
     def receiver_pauses(self, urls: Sequence[str]) -> list[float]:
-        """For each URL how many seconds nothing is sent to it; 0 where it is not paused."""
+        """Returns the seconds for which each URL is still paused; 0 if it is not paused."""
         keys = [key for url in urls for key in self._receiver_keys(url)]
         waits = self._run(scripts.RECEIVER_PAUSES, keys) if keys else []
         return [max(pair) / 1e6 for pair in zip(waits[::2], waits[1::2], strict=True)]
@@ -399,14 +418,16 @@ class Limits:
         samples: Mapping[str, Sample],
         settings: Mapping[str, BreakerSettings],
     ) -> dict[str, ProviderState]:
-        """Adds a process's samples, and returns the states of all providers in ``settings``.
+        """Adds a process's recent results, and returns the states of all providers in ``settings``.
 
-        A closed breaker opens as its settings say. When its time is over it is half open, and only
-        the outcome of a trial closes it, or opens it again for twice as long. The doubling is
-        forgotten once the breaker has been closed for a whole window.
+        The results drive each provider's circuit breaker. A closed breaker opens as its settings
+        say. When its time is over it is half open, and lets one send through as a trial. A
+        successful trial closes the breaker, and a failed trial opens it again for twice as long.
+        The doubling is forgotten once the breaker has been closed for a whole window.
 
-        A refused trial opens it again for the same time. While it is open only for refusals and
-        errors, the success of an urgent send closes it too.
+        If the provider refuses our vendor account in the trial, the breaker opens again for the
+        same time. If the breaker is open only for such refusals, or for errors that messages may
+        have caused, the success of an urgent send closes it too.
         """
         return self.report_channels({channel: (samples, settings)})[channel]
 
@@ -427,15 +448,15 @@ class Limits:
         return self._states_of(scripts.REPORT, names, values)
 
     def states(self, channel: str, names: Iterable[str]) -> dict[str, ProviderState]:
-        """The states of these providers, changing nothing."""
+        """Returns the states of these providers by name, and changes nothing."""
         return self._states_of(scripts.STATES, {channel: list(names)}, [])[channel]
 
     def add_results(self, provider_ref: ProviderRef, results: Results) -> None:
-        """Adds results to the account's streaks, for a process that makes no reports."""
+        """Adds results to the provider's streaks, for a process that does not call ``report``."""
         self._run(scripts.ADD_RESULTS, self._keys(provider_ref, "streaks"), *results.encode())
 
     def successes(self, provider_ref: ProviderRef) -> dict[str, Success]:
-        """Returns the account's latest successes by their keys, which ``keys_of`` makes."""
+        """Returns the provider's latest successes, by the keys from ``streak_lines.keys_of``."""
         command = Command[str | None](
             "HGET", *self._keys(provider_ref, "streaks"), "successes", read_only=True
         )
@@ -443,16 +464,22 @@ class Limits:
         return read_successes(command.reply or "")
 
     def forgive(self, provider_ref: ProviderRef, *, receipts: bool) -> None:
-        """Closes the breaker, and ends the streaks of attempts; with ``receipts``, all streaks."""
+        """Closes the provider's breaker, and ends its streaks of failed attempts.
+
+        With ``receipts``, its streaks of messages that were reported as undelivered end too.
+        """
         self._run(scripts.FORGIVE, self._keys(provider_ref, "breaker", "streaks"), int(receipts))
 
     def take_probe(self, provider_ref: ProviderRef, scope: str, every: float) -> bool:
-        """Returns True for one caller in ``every`` seconds, for each account and scope."""
+        """Returns whether the caller may test a failing provider with a real message.
+
+        For each provider and ``scope``, only one caller in ``every`` seconds gets True.
+        """
         keys = self._keys(provider_ref, f"probe:{_hash(scope)}")
         return bool(self._run(scripts.TAKE_PROBE, keys, _micros(every)))
 
     def instant(self) -> int:
-        """Returns the site's time in microseconds, for results. Successive calls differ."""
+        """Returns the current time in microseconds, to date results. Successive calls differ."""
         now = _micros(self._server_clock() if self._server_clock else site_now().timestamp())
         is_repeated = 0 <= self._last_instant - now < _SAME_INSTANT
         self._last_instant = self._last_instant + 1 if is_repeated else now
@@ -478,7 +505,7 @@ class Limits:
         by: str,
         until_seconds: float | None = None,
     ) -> None:
-        """Stores the operator's choice, for ``until_seconds`` or until it is changed.
+        """Enables, drains or disables a provider, for ``until_seconds`` or until the next change.
 
         ``by`` is a comment for people: who did it, and why. Enabling also closes the breaker and
         ends the streaks. Raises ``InvalidInput``.
@@ -525,7 +552,7 @@ class Limits:
         return keys, " ".join(described)
 
     def _window_key(self, window: CapWindow) -> str:
-        """Leaves out the cap itself, so that raising it keeps the count."""
+        """Returns a cap's key. It leaves out the amount, so that changing that keeps the count."""
         channel = {window.channel} - {"sms"}  # 0.7 and earlier stored SMS counts without it.
         name = _hash(window.group, str(window.per), *sorted(window.priorities), *channel)
         return f"{self._prefix}:cap:{name}"
@@ -557,7 +584,7 @@ def server_of(url: str) -> str:
 
 
 def _hash(*parts: str) -> str:
-    """Keeps recipients out of keys, which are shown, logged and dumped."""
+    """Hashes parts of a key, so that no recipient appears where keys are shown or logged."""
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
 
 

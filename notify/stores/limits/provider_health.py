@@ -1,6 +1,14 @@
-"""The condition of each provider of a channel, from its streaks, breaker and mode. Pure.
+"""Judges whether each provider of a channel is failing, and whether any working provider is left.
 
-``notify providers``, the doctor, the console, the metrics and a status's advice all use it.
+``notify providers``, the doctor, the console, the metrics and the advice in a status all use this
+judgment. It rests on a provider's circuit breaker, the operator's mode, and its *streaks*: series
+of failed notifications that no success has followed. A streak is *proven* if no unusual sender or
+destination explains it.
+
+A failing provider raises a ticket, an alert that can wait. If no working provider is left for some
+messages, they are *stranded*, which pages somebody at once. That can affect a whole channel, a
+country, or a *purpose*: the categories or applications to which some providers are restricted. The
+module does no I/O.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,17 +27,17 @@ from notify.stores.limits.values import ProviderState
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProviderCondition:
-    """Whether a provider needs attention. ``streaks`` are the reasons, the widest first."""
+    """Whether a provider needs attention. ``streaks`` are the reasons, the widest scope first."""
 
     streaks: Sequence[Streak] = ()
     is_failing: bool = False
-    """Whether it fails for some or all messages, or its breaker is open. That raises a ticket."""
+    """Whether the provider fails for some or all messages, or its breaker is open."""
     fails_all: bool = False
-    """Whether it has accepted or delivered nothing since its failures began."""
+    """Whether the provider has accepted or delivered nothing since its failures began."""
     strands_purpose: bool = False
     """Whether no working provider is left for one of its purposes, countries or devices."""
     strands_channel: bool = False
-    """Whether no working provider is left for its channel. Both kinds of stranding page."""
+    """Whether no working provider is left for its channel."""
 
     @property
     def is_down(self) -> bool:
@@ -37,15 +45,17 @@ class ProviderCondition:
 
 
 def has_streaks(provider: AnyProvider) -> bool:
-    """Whether the provider is an account of ours, and not Notify or the recipient's own server."""
+    """Whether streaks apply: the provider is a vendor, not Notify or a recipient's own server."""
     return not (provider.to_recipient or isinstance(provider, BuiltInProvider))
 
 
 def streaks_of(channel: str, provider: AnyProvider, state: ProviderState) -> Streaks:
-    """Returns the streaks that count.
+    """Returns the provider's streaks, without those of receipts if they are meaningless.
 
-    Only a delivery ends a streak of receipts, so the provider must report deliveries, or one must
-    have been assumed. Many email accounts report only bounces, so there one must have been seen.
+    A receipt is a provider's report on a message's delivery. Only a delivery ends a streak of
+    receipts, so such a streak counts only if the provider reports deliveries, or a delivery has
+    been seen or assumed. For email, the configuration is not enough, because many email services
+    report only bounces.
     """
     streaks, spec = state.streaks, provider.receipt_spec
     if streaks is NO_STREAKS or not has_streaks(provider):
@@ -61,7 +71,8 @@ def conditions_of(
     judged = {each.name: _Judged(channel, each, states[each.name]) for each in providers}
     found = {name: each.condition for name, each in judged.items()}
     own = [e for e in providers if not isinstance(e, CallbackProvider | EndpointProvider)]
-    # Such a provider has no standby, and its streaks count failing accounts instead of messages.
+    # A provider with tenants' accounts has no standby, so it is judged alone. Its streaks count
+    # failing accounts instead of messages.
     with_accounts = [each.name for each in own if each.has_accounts]
     for name in with_accounts:
         found[name] = replace(found[name], strands_purpose=_is_stranded([judged[name]]))
@@ -73,14 +84,19 @@ def conditions_of(
         groups.append(([each.name for each in own], "", True))
     for names, country, is_purpose in groups:
         group = [judged[name] for name in names]
-        # A purpose's queue does not pause, so nothing else reports that an operator has stopped it.
+        # If an operator has stopped all providers of a purpose, the channel's queue does not pause,
+        # so nothing else would report it.
         if _is_stranded(group, country) or (is_purpose and all(each.is_off for each in group)):
             found |= {name: replace(found[name], strands_purpose=True) for name in names}
     return found
 
 
 class _Judged:
-    """A provider's own state, whatever the others do."""
+    """The judgment of one provider by its own state, regardless of the other providers.
+
+    ``is_off`` means that an operator has stopped it, or that it has reached its daily cap. A
+    ``country`` is a calling code, or "" to consider only the streaks of the whole provider.
+    """
 
     def __init__(self, channel: str, provider: AnyProvider, state: ProviderState) -> None:
         streaks = streaks_of(channel, provider, state)
@@ -101,7 +117,7 @@ class _Judged:
         )
 
     def _covering(self, country: str) -> Iterator[Streak]:
-        """Yields the streaks of the whole provider, and those of its own sender for a country."""
+        """Yields the streaks of the whole provider, and of its default sender to the country."""
         for each in self._streaks:
             _, sender, destination = each.scope
             is_of_country = sender == "" and (destination or "").partition(" ")[0] == country
@@ -112,12 +128,15 @@ class _Judged:
         return self._takes_none or any(self._covering(country))
 
     def blames_destinations(self, country: str) -> bool:
-        """Whether it fails only for unusual destinations, senders or recipients."""
+        """Whether the provider fails only for unusual destinations, senders or recipients."""
         covering = [*self._covering(country)]
         return bool(covering) and not self.is_off and not any(each.is_proven for each in covering)
 
     def is_alarming(self, country: str, *, with_untested: bool) -> bool:
-        """Whether it fails now, and neither an operator nor an unusual destination is the cause."""
+        """Whether the provider fails now, and not because it is off or a destination is unusual.
+
+        ``with_untested`` also counts the streaks of a provider that has never had a success.
+        """
         if self.is_off or self._is_internal:
             return False
         covering = [*self._covering(country)]
@@ -128,6 +147,7 @@ class _Judged:
 
 
 def _is_stranded(group: Sequence[_Judged], country: str = "") -> bool:
+    """Whether no provider of a group works, and at least one of them has an alarming failure."""
     # A standby that has never sent cannot tell which destinations are unusual, but the others can.
     is_usual = not any(each.blames_destinations(country) for each in group)
     none_works = all(each.is_unusable(country) for each in group)
@@ -137,8 +157,11 @@ def _is_stranded(group: Sequence[_Judged], country: str = "") -> bool:
 def _groups(
     channel: str, providers: Sequence[AnyProvider]
 ) -> Iterator[tuple[Sequence[str], str, bool]]:
-    """Yields the names of providers that stand in for each other, with their calling code if they
-    are a country's, and whether they are a purpose's."""
+    """Yields each group of providers that can stand in for each other.
+
+    A group is the providers' names, the calling code if the group serves one country, and whether
+    the group serves a purpose.
+    """
     if channel == "push":
         yield from (([each.name], "", False) for each in providers)
         return
@@ -153,7 +176,7 @@ def _groups(
 
 
 def _without_narrower(streaks: Sequence[Streak]) -> list[Streak]:
-    """Leaves out the streaks that a wider one says all about."""
+    """Leaves out each streak that adds nothing to a streak with a wider scope."""
     kept: list[Streak] = []
     for each in streaks:
         of_receipts, sender, _ = each.scope

@@ -1,15 +1,22 @@
-"""The Lua functions of rolling quotas, which the scripts in ``scripts`` share.
+"""The Lua functions that count a provider's rolling quotas, for the scripts in ``scripts``.
+
+A quota allows an amount in any period of a given length, such as 1,000 messages in any 24 hours.
+Sends are counted in *buckets*, each named after the time at which its sends stop counting. Those
+times are rounded up to a 3,600th of the period, so a quota's memory does not grow with its amount.
 
 A quota has two keys. A hash has the amount in each bucket, and their sum as ``used``. A sorted set
-has the buckets' names, which are the times at which they stop counting. Those times are rounded up
-to a 3,600th of the period, so a quota's memory does not grow with its size.
+has the buckets' names in the order of time.
 
 The provider may count a message at any moment of its send. A send therefore counts from its
-reservation until one period after its end; if the worker dies, after the end of its lease.
+reservation until one period after its end. If the worker dies, the end of the reservation's lease
+is taken as the send's end.
 """
 
 from typing import Final
 
+# Needs ``scripts._PRELUDE``, which defines ``now``, ``exact``, ``keep`` and the units of time.
+# Times are microseconds. ``quota_wait`` checks for room, and ``change_quota`` adds to a bucket or
+# subtracts.
 QUOTA_FUNCTIONS: Final = """
 -- ``text`` has "PERIOD:ALLOWED" for each quota, and their keys begin at KEYS[k].
 local function read_quotas(text, k)

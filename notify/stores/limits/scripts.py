@@ -1,8 +1,19 @@
-"""The Lua scripts of the limits: pacing, breakers, receivers, throttles and caps, in that order.
+"""The Lua scripts with which ``Limits`` checks and updates the workers' shared limits atomically.
 
-Times are microseconds. The first argument of every script is the present time, or empty for the
-Redis server's clock. A script whose last key is ``suppression`` may be called without it; if that
-key ``is_suppressed``, the script takes and counts nothing.
+There are five sections, and a comment describes the stored keys of each:
+
+- pacing: a provider's rate, concurrency, daily cap and quotas
+- a provider's circuit breaker, its statistics, and the operator's mode for it
+- receivers: pauses for recipients' own URLs, as for webhooks
+- throttles: limits on the messages to one recipient
+- caps: limits on the messages to a country or a prefix of phone numbers
+
+Times are microseconds. Except for SETTLE_THROTTLE, every script's first argument is the present
+time, or empty for the Redis server's clock. The methods of ``Limits`` explain the other arguments.
+
+The key ``suppression`` is the recipient's entry in the list of addresses that must get no messages.
+If the recipient is suppressed, the script takes and counts nothing. RESERVE, ENTER_RECEIVER and
+THROTTLE may be called without that key.
 """
 
 from typing import Final
@@ -50,6 +61,7 @@ end
 """
 
 
+# Computes a provider's lowered rate after it has refused sends; see ``Limits.slow_down``.
 _SLOWED_RATE: Final = """
 -- The rate (1/s) that a slow-down leaves; nil without one, and when it is over. It is half of
 -- ``top`` while paused, and grows as TCP's window does after a loss (RFC 9438, section 4.2): fast
@@ -63,6 +75,7 @@ end
 """
 
 
+# Reads the counts of recent sends from the ring buffers in the hash ``breaker``, described below.
 _RINGS: Final = """
 -- A ring of buckets in a hash: field name..(index % size) is "index ok failed busy". A bucket
 -- with another index is old, or of another width, and counts as empty.
@@ -96,7 +109,8 @@ end
 """
 
 
-# Pacing: the rate, concurrency, daily cap and slow-down of an account. Its hash ``pace`` has:
+# Pacing: the rate, concurrency, daily cap and slow-down of a provider. The rate is divided into
+# slots, the times at which sends may start. The provider's hash ``pace`` has:
 #
 #   tat     the time of the next slot (as in the generic cell rate algorithm, ITU-T I.371)
 #   seen    when the last slot was given out
@@ -113,12 +127,15 @@ end
 #   last    when the last refusal came
 #   vain    how many refusals in a row came without a success between them
 #
-# The sorted sets ``normal`` and ``urgent`` hold the tokens of the sends in flight, by the end of
-# their lease. Bulk counts as normal.
+# The sorted sets ``normal`` and ``urgent`` hold a token for each send in flight, by the end of its
+# lease. Bulk counts as normal.
 
 
-# Shared keys: pace, normal, urgent, and those of the quotas. A member's key: suppression. The
-# members change the variables, which are stored at the end.
+# Reserves a send in all of a provider's limits, for each call in a group of merged calls. A reply
+# is the reason for a denial and the time to wait, or "granted" and the values of a ``Granted``.
+#
+# Shared keys: pace, normal, urgent, and the quotas' keys. Each call's own key: suppression. The
+# calls change local variables, which are written to Redis once, at the end.
 RESERVE: Final = GroupScript(
     _PRELUDE
     + QUOTA_FUNCTIONS
@@ -293,7 +310,8 @@ end
 )
 
 
-# Counts a send from now on instead of from the end of its lease, or not at all if it is unused.
+# Corrects the quotas when a send has ended. RESERVE has assumed that the send lasts until the end
+# of its lease; this counts it as ending now, or removes it if the reservation was unused.
 SETTLE_QUOTAS: Final = Script(
     _PRELUDE
     + QUOTA_FUNCTIONS
@@ -313,6 +331,7 @@ end
 )
 
 
+# Returns the amount that is used of each quota.
 QUOTAS_USED: Final = Script(
     _PRELUDE
     + QUOTA_FUNCTIONS
@@ -344,6 +363,10 @@ return waits
 )
 
 
+# Pauses a provider and lowers its rate.
+# KEYS: pace, breaker.
+# ARGV: now, the pause that the provider has asked for, and the configured rate. Either may be
+# empty.
 SLOW_DOWN: Final = Script(
     _PRELUDE
     + _SLOWED_RATE
@@ -381,7 +404,7 @@ keep(pace, HOUR)
 )
 
 
-# Breakers, statistics and the operator's mode. An account's hash ``breaker`` has:
+# Circuit breakers, statistics and the operator's mode. A provider's hash ``breaker`` has:
 #
 #   w0…w9         a ring of buckets, each a tenth of the window wide: the sends that are shown
 #   j0…j9         the same for the sends that the breaker judges: those since its last change,
@@ -400,7 +423,7 @@ keep(pace, HOUR)
 #   refused       when a send was last refused while it was open
 #
 # The hash ``mode`` is the operator's choice: mode, by, until. STATES and REPORT take six keys for
-# each account: breaker, pace, normal, urgent, mode, streaks.
+# each provider: breaker, pace, normal, urgent, mode, and streaks (see ``streak_functions``).
 
 
 _TIME_LEFT_OPEN: Final = """
@@ -464,6 +487,7 @@ local function state(k, breaker)
     + f"  return {{{', '.join(StateReply._fields)}}}\nend\n"
 )
 
+# Returns a ``StateReply`` for each provider, and changes nothing.
 STATES: Final = Script(
     _STATE
     + """
@@ -496,6 +520,9 @@ local function change(lasts, refusing)
 end
 """
 
+# Adds a process's ``Sample`` to each provider's statistics and streaks, and opens or closes the
+# breaker accordingly. Returns a ``StateReply`` for each provider.
+# ARGV: see ``report_channels``
 REPORT: Final = Script(
     _STATE
     + _CHANGE_BREAKER
@@ -569,10 +596,13 @@ return states
 )
 
 
+# Adds results to a provider's streaks. KEYS: streaks. ARGV: now, the failures, the successes
 ADD_RESULTS: Final = Script(_PRELUDE + STREAK_FUNCTIONS + "add_results(KEYS[1], ARGV[2], ARGV[3])")
 
 
-# Closes the breaker, and ends the streaks. KEYS: breaker, streaks
+# Closes the breaker, and ends the streaks of failed attempts.
+# KEYS: breaker, streaks.
+# ARGV: now, and 1 to end the streaks of undelivered messages too
 FORGIVE: Final = Script(
     _STATE
     + _CHANGE_BREAKER
@@ -587,7 +617,9 @@ clear_streaks(KEYS[2], ARGV[2] == '1')
 )
 
 
-# The key has the time of the last probe.
+# Returns 1 at most once in an interval, to allow a test send through a failing provider.
+# KEYS: the time of the last such probe.
+# ARGV: now, the interval
 TAKE_PROBE: Final = Script(
     _PRELUDE
     + """
@@ -600,6 +632,9 @@ return 1
 )
 
 
+# Returns 1 if the breaker is half open and the caller gets the only permit for a trial send.
+# KEYS: breaker.
+# ARGV: now, the caller's token, and how long the permit lasts
 TAKE_TRIAL_PERMIT: Final = Script(
     _PRELUDE
     + _TIME_LEFT_OPEN
@@ -618,6 +653,9 @@ return 1
 )
 
 
+# Removes the permit for a trial if the caller holds it.
+# KEYS: breaker.
+# ARGV: now, the caller's token
 RETURN_TRIAL_PERMIT: Final = Script("""
 local breaker, owner = KEYS[1], ARGV[2]
 if redis.call('HGET', breaker, 'owner') == owner then
@@ -626,7 +664,9 @@ end
 """)
 
 
-# KEYS: the mode, its subject, the change log
+# Stores the operator's mode, and adds the change to the log from which it can be restored after a
+# loss of Redis.
+# KEYS: the mode, the key that represents the mode in that log, and the log
 SET_MODE: Final = Script(
     _PRELUDE
     + CHANGE_FUNCTIONS
@@ -644,20 +684,21 @@ log_fact(KEYS[3], KEYS[2], mode, by, mode_fact(key))
 )
 
 
-# Receivers: recipients that are servers of their own. There is one hash for the server (scheme,
-# host and port) and one for the URL, but none while the receiver works:
+# Receivers: recipients that are URLs, such as webhooks. There is one hash for the server (scheme,
+# host and port) and one for the URL. They exist only while the receiver has trouble:
 #
 #   silent  how often in a row it gave no answer
 #   until   nothing is sent before that; afterwards one notification at a time is, as a trial
 #   lease   until when a trial is running
 #
-# An answer concerns only the URL, because platforms such as DingTalk or Zapier limit each URL by
-# itself. Silence counts against the URL first, too, so that one that hangs does not hold up the
-# others of a platform. Several silent URLs without an answer between them count against the server.
+# A "busy" response pauses only the URL, because platforms such as DingTalk or Zapier limit each URL
+# separately. Silence, the lack of any response, also counts against the URL first, so that a URL
+# that hangs does not delay a platform's other URLs. Several silent URLs without a response between
+# them count against the server.
 #
-# A URL that was silent before says nothing new about its server. Such URLs therefore have trials
-# and holds of their own, in the server's fields retry_silent, retry_until and retry_lease. They
-# can neither take the trial from the server's other URLs nor prolong the pause of those.
+# A URL that was silent before says nothing new about its server. Such URLs therefore have their own
+# trials and pauses, in the server's fields retry_silent, retry_until and retry_lease. They can
+# neither take the trial from the server's other URLs nor prolong those URLs' pause.
 _RECEIVER_PRELUDE: Final = (
     _PRELUDE
     + """
@@ -672,8 +713,9 @@ end
 """
 )
 
+# Asks whether a URL may be sent to now, and takes the trial if one is due. Returns "suppressed",
+# "held" or "free", the wait, and the flags of a ``ReceiverPermit``.
 # KEYS: server, URL, suppression
-# Returns "suppressed", "held" or "free", the wait, and the flags of a ``ReceiverPermit``.
 ENTER_RECEIVER: Final = Script(
     _RECEIVER_PRELUDE
     + """
@@ -704,7 +746,9 @@ return {'free', 0, silent, known, #trying > 0 and 1 or 0}
 )
 
 
-# Returns for how long the URL and its server are paused from now on.
+# Records the result of a send to a URL. Returns the lengths of the pauses that it begins for the
+# URL and for its server, or 0 for none.
+# KEYS: server, URL
 REPORT_RECEIVER: Final = Script(
     _RECEIVER_PRELUDE
     + """
@@ -750,7 +794,7 @@ return {0, 0}
 )
 
 
-# KEYS: any number of pairs of a server and a URL. Returns for how long each is paused.
+# Returns the remaining pause of each key. KEYS: any number of pairs of a server and a URL
 RECEIVER_PAUSES: Final = Script(
     _RECEIVER_PRELUDE
     + """
@@ -764,7 +808,7 @@ return waits
 )
 
 
-# KEYS: server, URL. Gives back a trial that was not used.
+# Gives back a trial that was not used. KEYS: server, URL
 LEAVE_RECEIVER: Final = Script(
     _RECEIVER_PRELUDE
     + """
@@ -774,12 +818,14 @@ redis.call('HDEL', KEYS[2], 'lease')
 )
 
 
-# Throttles. One sorted set holds what a recipient was sent, and one each content that it was sent:
-# the ids of the notifications, by the time when they were counted. Each set has a second one with
-# its provisional ids, which are taken out again unless their notifications are attempted.
+# Throttles. Each recipient has a sorted set of notification ids, by the time when they were
+# counted, and another such set for each content that it was sent. Each set is paired with a set of
+# its provisional ids, which are removed again if their notifications are not attempted.
 
-# Returns the time to wait, or -1 if only provisional ids take up the room.
-# KEYS: one or two pairs of sets, suppression
+# Counts an id and returns 0 if all windows have room. Otherwise returns the time to wait, or -1 if
+# only provisional ids take up the room.
+#
+# KEYS: one or two pairs of sets, suppression.
 # ARGV: now, id, whether it is provisional, then for each pair the number of its windows, and each
 # window's limit and length
 THROTTLE: Final = Script(
@@ -839,9 +885,11 @@ for k = 1, #KEYS, 2 do
 end
 """)
 
-# KEYS: a sorted set of ids for each window, then the suppression. ARGV: the id, then each window's
-# cap and length. Returns the number of the first full window or 0, then the numbers of the windows
-# that did not have the id yet.
+# Caps. Counts an id in every window, unless one is full. Returns the number of the first full
+# window, or 0 followed by the numbers of the windows that did not have the id yet.
+#
+# KEYS: a sorted set of ids for each window, then suppression.
+# ARGV: now, the id, then each window's cap and length
 COUNT_IN_WINDOWS: Final = Script(
     _PRELUDE
     + """

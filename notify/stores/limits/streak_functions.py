@@ -1,13 +1,20 @@
-"""The Lua functions that keep a provider's results, which ``streaks`` turns into streaks.
+"""The Lua functions that store a provider's recent successes and failures in Redis.
 
-A provider's hash ``streaks`` has these fields:
+A *streak* is a series of failures that no success has followed, and marks a provider as failing.
+Many processes report results, so these functions merge the reports atomically, and delete the
+failures that a later success has ended. The module ``streaks`` derives the streaks from what is
+left.
 
-    failures    the lines of the failures that no success with their key has followed
-    successes   the lines of the latest success with each key
+Each result is one line of text, as ``streak_lines`` describes. Its *key* says whether it comes from
+an attempt or from a receipt (the provider's report on delivery), and which sender and destination
+it concerns. A provider's hash ``streaks`` has these fields:
+
+    failures    the failures that no success with the same key has followed
+    successes   the latest success for each key
     latest      when the last of those failures was seen
-    cleared     when an operator last ended the streak of receipts
+    cleared     when an operator last ended the streaks of receipts
 
-``streak_lines`` describes the lines. The hash is deleted thirty days after its last change.
+The hash is deleted thirty days after its last change.
 """
 
 from typing import Final
@@ -20,8 +27,11 @@ from notify.stores.limits.streak_lines import (
 )
 
 LAPSE: Final = 86_400_000_000
-"""The microseconds after its last failure at which a streak ends."""
+"""The microseconds (one day) after its last failure at which a streak ends by itself."""
 
+# Needs ``scripts._PRELUDE``. The scripts call ``add_results`` to merge a process's report,
+# ``read_results`` to read the lines, and ``clear_streaks`` to delete failures. Times are
+# microseconds.
 STREAK_FUNCTIONS: Final = (
     f"""
 local LAPSE, LONGEST_LAG, MOST_SUCCESSES = {LAPSE}, {LONGEST_LAG}, {MOST_SUCCESSES}

@@ -1,9 +1,18 @@
-"""The successes and failures of a provider's notifications, as processes exchange them.
+"""A provider's successes and failures as values, and as the lines of text that Redis stores.
 
-Each result has a key, which is a letter for its source, a letter for its scope, and a hash. The
-sources are ``a`` for attempts and ``r`` for receipts. The scopes are ``r`` for a route, ``s`` for a
-sender and ``*`` for the whole provider. A success has all three scopes, and a failure has one.
-``streak_functions`` merges the lines of this module in Redis. They are a stored format.
+Each process collects its ``Results`` and reports them to Redis, where ``streak_functions`` merges
+the lines. ``streaks`` reads them back to find a *streak*: a series of failures that no success has
+followed, which marks the provider as failing. The lines are a stored format.
+
+Each line has a key, and a success ends the earlier failures with the same key. A key consists of:
+
+- a letter for the *source*: ``a`` for an attempt to send, or ``r`` for a receipt, which is the
+  provider's later report on the delivery
+- a letter for the *scope*: ``r`` for a route, which is a sender and a destination such as a
+  country, ``s`` for a sender, or ``*`` for the whole provider
+- the hash of the route or the sender
+
+A success is stored under all three scopes, and a failure under one.
 """
 
 import hashlib
@@ -16,21 +25,22 @@ from notify.formats.recipients.routes import Route, one_line
 from notify.stores.limits.evidence import OF_ANY_DESTINATION, OF_RECEIPTS, FailureKind
 
 MOST_FAILURES: Final = 200
-"""So many of a provider's latest failures are kept for each source."""
+"""The number of a provider's latest failures that are kept for each source."""
 MOST_FAILURES_PER_KEY: Final = 20
-"""So many of them may have one key. The first failure with that key is kept too."""
+"""The most failures that are kept for one key, besides the key's first failure."""
 MOST_SUCCESSES: Final = 50
-"""So many routes that have succeeded are kept for each source, and as many senders."""
+"""The number of routes, and of senders, whose latest success is kept for each source."""
 LONGEST_LAG: Final = 300_000_000
-"""A delivery says nothing about what was sent so many microseconds later."""
+"""Microseconds. A success never ends the failure of a message that was sent this much later."""
 _ASSUMED: Final = "assumed"
 _KINDS: Final = {each.value: each for each in FailureKind}
 
 
 class Success(NamedTuple):
-    """When a notification was sent, and when Notify learned that it succeeded. Microseconds.
+    """When a notification was sent (``at``), and when Notify learned of its success (``seen``).
 
-    A delivery ``is_assumed`` on a route that has never reported one, if no receipt denies it.
+    Times are microseconds. ``is_assumed`` marks a delivery that no receipt has confirmed or denied,
+    on a route that has never reported a delivery.
     """
 
     at: int
@@ -42,8 +52,9 @@ class Failure(NamedTuple):
     """A notification that has failed. Times are microseconds; ``id`` is a hash.
 
     ``at`` is the time of the first attempt, ``seen`` that of the latest failure, and ``due`` that
-    of the retry, if one follows. ``recipient`` is the start of the recipient's hash, which is kept
-    too short to identify anybody.
+    of the retry, if one follows. ``evidence`` is the kind of failure, and ``code`` the provider's
+    error code. ``recipient`` is the start of the recipient's hash, which is kept too short to
+    identify anybody.
     """
 
     id: str
@@ -56,10 +67,12 @@ class Failure(NamedTuple):
     recipient: str = ""
 
     def follows(self, success: Success | None) -> bool:
-        """Whether it was both sent and reported after the success, or was sent long after it.
+        """Returns whether this failure still counts against the provider despite a success.
 
-        So a message that fails again and again says nothing against a provider that sends others.
-        Nor do failed receipts that merely come sooner than those of deliveries.
+        It counts if it was both sent and reported after the success, or was sent more than
+        ``LONGEST_LAG`` after it. So one message that fails on every retry does not count against a
+        provider that sends others. Nor does a failure whose receipt merely came sooner than the
+        receipt of a delivery.
         """
         if success is None or self.at > success.at + LONGEST_LAG:
             return True
@@ -94,10 +107,11 @@ class Results:
         self.successes[route, of_receipts] = success
 
     def fail(self, failure: Failure, *, of_any_route: bool = False) -> None:
-        """Adds a failure. With ``of_any_route``, a success on any route ends it.
+        """Adds a failure. A success on its route ends it, or any success with ``of_any_route``.
 
-        It replaces an earlier failure of the same notification. If the destination may be the
-        cause, it replaces that of the same recipient, who may ask for a code again and again.
+        In Redis, it replaces an earlier failure of the same notification. If the destination may be
+        the cause, it replaces an earlier failure of the same recipient instead, so that a person
+        who asks for a login code again and again counts only once.
         """
         keys = keys_of(failure.route, failure.evidence in OF_RECEIPTS)
         recipient = failure.recipient[:3]
@@ -123,7 +137,7 @@ class Results:
 
 
 def read_failures(text: str) -> Iterator[tuple[str, Failure]]:
-    """Yields each stored failure with its key, except for those of a later release's kinds."""
+    """Yields each stored failure with its key. Kinds that a later release has added are skipped."""
     for line in filter(None, text.split("\n")):
         key, id, at, seen, due, kind, code, route, recipient, *_ = line.split("\t")
         if kind in _KINDS:

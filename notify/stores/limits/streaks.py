@@ -1,7 +1,14 @@
-"""A provider's streaks: the different notifications that have failed since a success. Pure.
+"""Finds a provider's streaks: series of failed notifications that no success has followed.
 
-There is a streak for the provider, for each of its senders, and for each route. Attempts and
-receipts have separate streaks, because accepting a message does not prove that it arrives.
+A circuit breaker needs many requests to notice a failing provider, but a streak works even at one
+message a minute. Workers try a provider with a streak last, and operators are alerted. This module
+derives the streaks from the results that are stored in Redis, and does no I/O itself. ``evidence``
+says how many failures of each kind are needed.
+
+A streak has one of three scopes: the whole provider, one sender, or one *route*, which is a sender
+and a destination such as a country or a mail domain. Attempts to send and *receipts* (the
+provider's later reports on delivery) have separate streaks, because a provider may accept messages
+that never arrive.
 """
 
 from collections import defaultdict
@@ -29,16 +36,19 @@ from notify.stores.limits.streak_lines import (
 )
 
 _SECOND: Final = 1_000_000
-# A retry may be so late, and a notification without one is followed by the next so soon.
+# How long after a retry's due time, or a failure without a retry, the next result is still awaited.
 _GRACE: Final = 30 * _SECOND
+# An outage is brief if its failures span less than this time.
 _BRIEF_OUTAGE: Final = 120 * _SECOND
+# For this time after its last failure, a streak counts as current.
 _QUIET: Final = 3600 * _SECOND
-# So many recipients prove a streak, even if another route has succeeded later than theirs.
+# Failures for this many recipients prove that the provider is at fault, even if they are not on the
+# route of its latest success.
 _MANY_RECIPIENTS: Final = 20
 
 
 class Scope(NamedTuple):
-    """What a streak covers. None stands for every sender, or every destination."""
+    """What a streak covers: receipts or attempts, a sender, and a destination. None means all."""
 
     of_receipts: bool
     sender: str | None = None
@@ -47,10 +57,11 @@ class Scope(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Streak:
-    """A streak that is long enough to count as failing.
+    """A streak that is long enough for the provider to count as failing within its ``scope``.
 
-    It ``is_proven`` if no unusual destination or sender explains it. It ``is_current`` while a
-    retry waits, and for an hour after its last failure, unless it was a brief outage.
+    ``is_proven`` means that the provider is at fault, because no unusual destination or sender
+    explains the failures. ``is_current`` is true while a retry waits. Unless the streak was a brief
+    outage, it is also true for an hour after the last failure.
     """
 
     scope: Scope
@@ -61,7 +72,7 @@ class Streak:
     code: str
     is_proven: bool
     is_untested: bool
-    """Whether it may depend on the destination, and the provider has had no success at all."""
+    """Whether the destination may be the cause, and the provider has had no success to compare."""
     is_current: bool
     loses_messages: bool
     """Whether any of its messages was lost, or had to wait for the deadline."""
@@ -73,10 +84,11 @@ class Streak:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Streaks:
-    """The failing streaks of one provider, the widest first.
+    """The streaks of one provider. ``failing`` has them by scope, the widest first.
 
-    ``rejections`` is the streak of listed refusals of recipients or content, which moves no
-    traffic. ``succeeded`` has the latest successes by their keys.
+    ``rejections`` is the streak of refusals whose codes are known to blame the recipient or the
+    content. It is reported, but moves no traffic to other providers. ``succeeded`` has the latest
+    successes, by the keys from ``keys_of``.
     """
 
     failing: Mapping[Scope, Streak] = field(default_factory=dict)
@@ -84,9 +96,10 @@ class Streaks:
     succeeded: Mapping[str, Success] = field(default_factory=dict)
 
     def against(self, route: Route) -> list[Streak]:
-        """Returns the streaks that speak against a route, the widest first.
+        """Returns the streaks that are a reason to avoid this provider for a route.
 
-        A wider streak that is not proven spares the routes that are known to work.
+        A streak of the whole provider or of a sender does not apply to a route that has had a
+        success, unless the streak is proven.
         """
         found = []
         for of_receipts in (True, False):
@@ -147,8 +160,8 @@ def _streak(
 ) -> Streak | None:
     """Returns the streak of these failures, unless it is too short or has lapsed.
 
-    An outage of less than two minutes has passed as soon as no retry waits. If it has lost
-    messages, its streak stays, because nothing has shown a recovery.
+    An outage of less than two minutes is considered over as soon as no retry waits. But if it has
+    lost messages, its streak stays, because nothing has shown a recovery.
     """
     counted = _without_short_lived(failures)
     if not _are_enough(counted):
@@ -191,7 +204,7 @@ def _without_short_lived(failures: Sequence[Failure]) -> Sequence[Failure]:
 
 
 def _are_enough(failures: Iterable[Failure]) -> bool:
-    """Whether these make a streak. If a kind needs five notifications, each counts a fifth."""
+    """Whether the failures make a streak. If a kind needs five failures, each counts a fifth."""
     shares = {each.id: 1 / NEEDED[each.evidence] for each in failures}
     return sum(shares.values()) > 1 - 1e-9
 
@@ -199,11 +212,12 @@ def _are_enough(failures: Iterable[Failure]) -> bool:
 def _prove_provider_fault(failures: Sequence[Failure], succeeded: Mapping[str, Success]) -> bool:
     """Whether the provider is at fault, and not an unusual sender or destination.
 
-    There are two proofs:
+    Either of two conditions proves it:
 
-    - Enough failures for a streak are of a kind that strikes every destination, such as an outage,
-      or are on the route of the provider's latest success. Before its first success, every failed
-      receipt counts here, but no refusal: the provider may be a working one with a new name.
+    - The conclusive failures alone are enough for a streak. A failure is conclusive if its kind
+      affects every destination, as an outage does, or if it is on the route of the provider's
+      latest success. Before the first success, every failed receipt is conclusive, but a refusal
+      is not, because the provider may be a working one that was just given a new name.
     - Many different recipients have failed on routes that have worked before, or on any route if
       the provider has had no success.
     """

@@ -1,4 +1,13 @@
-"""The arguments and results of ``Limits``."""
+"""The arguments and results of ``Limits``, the rate limits and circuit breakers that workers share.
+
+A worker asks to send through a provider (``ProviderRef``), and gets ``Granted`` or ``Denied``. For
+a recipient's own URL, such as a webhook, it gets a ``ReceiverPermit``. It regularly reports its
+results as a ``Sample``, and gets back the ``ProviderState`` that all workers see.
+
+After many failures, a provider's circuit breaker opens and stops its sends. Later the breaker is
+half open, and lets one send through as a *trial*. A *streak* is a series of failures that no
+success has followed, which reveals a failing provider even when there is little traffic.
+"""
 
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -11,14 +20,14 @@ from notify.stores.limits.streaks import NO_STREAKS, Streaks, read_streaks
 Mode = Literal["enabled", "draining", "disabled"]
 BreakerState = Literal["closed", "open", "half_open"]
 SendResult = Literal["ok", "failed", "error", "refused"]
-"""What a send says to the breaker: the provider works, it has an outage, it has an error that the
-message may have caused, or it refuses the account."""
+"""The result of a send, for the breaker. "failed" is an outage, "error" an error that the message
+may have caused, and "refused" a refusal of our vendor account."""
 DenialReason = Literal["rate", "concurrency", "quota", "daily", "slowed", "priority", "suppressed"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProviderRef:
-    """One provider of one channel: what a gateway counts and limits."""
+    """Identifies one provider of one channel, which has its own limits and breaker."""
 
     channel: str
     provider: str
@@ -26,10 +35,11 @@ class ProviderRef:
 
 @dataclass(kw_only=True, slots=True)
 class Granted:
-    """The caller may send in ``wait`` seconds, and not before.
+    """A reservation: the caller may send in ``wait`` seconds, and not before.
 
-    The other fields are for ``release``: the token of the send in flight, its cost, the day that it
-    counts for, and the time of the account's next slot before and after this reservation.
+    The other fields are for ``Limits.release``. ``token`` identifies the send among those in
+    flight, and ``day`` the day whose cap its ``cost`` counts towards. ``before`` and ``after`` are
+    the times of the rate's next free slot before and after this reservation.
     """
 
     wait: float
@@ -40,7 +50,7 @@ class Granted:
     before: str
     after: str
     lease_end: str = ""
-    """With a quota: the time from which the send counts there, unless it is released earlier."""
+    """With a quota: the time that the quota takes as the send's end, until the send is released."""
 
     @property
     def at(self) -> float:
@@ -58,11 +68,12 @@ class Denied:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReceiverPermit:
-    """A receiver may be sent to in ``wait`` seconds, unless it is ``suppressed``.
+    """The answer to whether a notification may be sent to a recipient's own URL.
 
-    ``silent`` says that its last send got no answer. ``known`` says that Redis has an entry for it
-    or its server, so an answer must be reported. ``trial`` says that no other send is allowed until
-    this one is reported.
+    If ``wait`` is not 0, the URL is paused for that many seconds. ``suppressed`` says that the URL
+    must get no messages at all. ``silent`` says that its last send got no response. ``known`` says
+    that Redis has an entry for the URL or its server, so a response must be reported. ``trial``
+    says that no other send is allowed until this one is reported.
     """
 
     wait: float = 0.0
@@ -74,13 +85,15 @@ class ReceiverPermit:
 
 @dataclass(kw_only=True, slots=True)
 class Sample:
-    """The sends of one process through one account since its last report.
+    """The results of one process's sends through one provider since its last report.
 
-    ``ok`` and ``failed`` count the sends that began in the breaker's present epoch, including a
-    trial. ``late_ok`` and ``late_failed`` count those that began earlier: they are shown, but say
-    nothing about the provider's present condition. A refused retry counts as late too. ``refused``
-    is the part of ``failed`` that a message may have caused, and ``seconds`` the sum of all
-    latencies. ``results`` are for the streaks.
+    ``ok`` and ``failed`` count the sends that began since the breaker last changed, including a
+    trial. ``late_ok`` and ``late_failed`` count the sends that began earlier. These appear in the
+    statistics, but the breaker ignores them, because they say nothing about the provider's present
+    condition. A refused retry counts as late too.
+
+    ``refused`` is the part of ``failed`` that a message may have caused, and ``seconds`` the sum of
+    all latencies. ``results`` are for the streaks.
 
     ``trial`` is the result of a trial, if there was one. ``bypass`` is the result of an urgent send
     that has passed an open breaker.
@@ -112,16 +125,21 @@ class Sample:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProviderState:
-    """The state of an account, as all processes see it.
+    """The state of a provider, as all processes see it.
 
-    ``mode`` is the operator's choice, with the comment ``by``, valid ``until`` then. ``opened_at``
-    is when the breaker left "closed", ``open_for`` how many seconds it stays open before the next
-    trial, and ``retry_in`` how many of them are left. ``epoch`` changes whenever the breaker does.
+    ``mode`` is the operator's choice, ``by`` the operator's comment, and ``until`` the time at
+    which that choice ends.
+
+    ``opened_at`` is when the breaker left "closed". ``open_for`` is how many seconds it stays open
+    before the next trial, and ``retry_in`` how many of them are left. ``epoch`` changes whenever
+    the breaker does.
 
     ``ok``, ``failed`` and the mean ``latency_ms`` cover the breaker's window. ``rate`` is sends per
-    second over the last ten full seconds, or since the first of them with a send. ``factor`` (0.05
-    to 1) and ``pause_left`` (seconds) are the rest of a slow-down. ``daily_used`` is in units of
-    cost, and ``in_flight`` counts tokens.
+    second over the last ten full seconds, or since the first of them with a send. ``daily_used`` is
+    in units of cost, and ``in_flight`` counts the sends that hold a place of the concurrency limit.
+
+    After the provider has asked us to slow down, ``pause_left`` is the rest of the pause in
+    seconds, and ``factor`` (0.05 to 1) is the share of the usual rate that is allowed.
     """
 
     mode: Mode = "enabled"
@@ -160,9 +178,11 @@ class ProviderState:
 
 
 class StateReply(NamedTuple):
-    """What the Lua function ``state`` returns: its local variables of these names, in this order.
+    """The raw reply of the Lua function ``state`` in ``scripts``.
 
-    ``ProviderState`` explains them. Times are microseconds, and flags are "1" or "0".
+    The function's return statement is generated from these fields, so each must be named like one
+    of its local variables. ``ProviderState`` explains them. Times are microseconds, and flags are
+    "1" or "0".
     """
 
     mode: Mode
@@ -223,7 +243,10 @@ def read_state(values: list[Any]) -> ProviderState:
 
 
 class CapWindow(NamedTuple):
-    """At most ``messages`` of these priorities in any ``per`` seconds, to a country or prefix."""
+    """A cap on the messages to ``group``, which is a country or a prefix of phone numbers.
+
+    It allows at most ``messages`` of these ``priorities`` in any ``per`` seconds.
+    """
 
     group: str
     priorities: frozenset[str]

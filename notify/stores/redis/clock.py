@@ -1,4 +1,9 @@
-"""Sets this process's ``core.time.clock`` to the time of a Redis server."""
+"""Synchronizes this process's clock, ``core.time.clock``, with the time of the Redis server.
+
+A cancellation or an erasure covers what was accepted before it, so all hosts must date these events
+by one clock. A process therefore measures how far its host's clock is from Redis's, and applies
+that offset. The host's own clock is not changed.
+"""
 
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -11,6 +16,7 @@ from notify.core.time.clock import SITE_CLOCK
 from notify.errors import LedgerUnavailable
 from notify.stores.redis.connection import open_redis, translated
 
+# A measurement is good enough if its uncertainty is below this number of seconds.
 _PRECISE: Final = 0.002
 
 
@@ -22,7 +28,10 @@ def server_time(client: redis.Redis) -> float:
 
 
 def measure_offset(ask: Callable[[], float]) -> None:
-    """Measures the host's offset. While Redis is away, the last one stays in use."""
+    """Measures the offset between the host's clock and Redis's, and stores it in ``SITE_CLOCK``.
+
+    ``ask`` returns Redis's time. If Redis is unavailable, the previous offset stays in use.
+    """
     with suppress(LedgerUnavailable):
         # A slow call, such as one that has to connect, is imprecise.
         for _ in range(2):
@@ -31,6 +40,9 @@ def measure_offset(ask: Callable[[], float]) -> None:
 
 
 def set_clock_once(settings: RedisSettings) -> None:
-    """Measures over a connection of its own, so that a command need not load the stores."""
+    """Measures the clock's offset once, over a temporary connection.
+
+    A command-line tool can thus get the right time without loading the stores.
+    """
     with closing(open_redis(settings.url, settings.timeout)) as client:
         measure_offset(lambda: server_time(client))

@@ -1,10 +1,15 @@
-"""The connections to a Redis Cluster: one ``SharedRedis`` for each primary.
+"""The connections to a Redis Cluster: one ``SharedRedis`` for the primary of each shard.
 
-redis-py keeps the map of slots. Its cluster client is not used for commands, because it repeats
-them unseen, and because ``WAIT`` counts only the writes of its own connection.
+A large site can keep its ledger (the state of every notification) on a cluster, while all other
+data stays on the main Redis. ``connect`` returns the right kind of connection for the settings.
 
-After a primary has failed to answer, calls for it fail at once, so that they hold up no others. A
-thread reads the map again until that primary is back, or a replica has taken its place.
+redis-py keeps the map that says which primary has which hash slot. Its cluster client is not used
+for commands, because that client retries commands without telling the caller, and because ``WAIT``
+counts only the writes of its own connection.
+
+After a primary has failed to answer, calls for that primary fail at once, so that they do not delay
+other calls. A background thread rereads the map until the primary is back, or a replica has taken
+its place.
 """
 
 import threading
@@ -27,15 +32,21 @@ from notify.stores.redis.redis_internals import SlotMap
 _T = TypeVar("_T")
 
 NO_SHARD: Final = "unknown"
-"""In place of a shard's address, while no node says which primary has a key."""
+"""The placeholder for a shard's address while no node says which primary has a key."""
+# Seconds between the checks of whether an outage is over.
 _LOOK_EVERY: Final = 0.5
-# Each redirection corrects one slot, and a call may have keys in that of every partition.
+# Each MOVED reply corrects one slot of the map, and a call may use the slots of all sixteen
+# partitions of the ledger.
 _MAX_REDIRECTIONS: Final = 20
 _SILENT: Final = (redis.ConnectionError, redis.TimeoutError, ClusterDownError)
 
 
 class _Outage(NamedTuple):
-    """``key`` is one that the primary should have served."""
+    """A primary's failure to answer.
+
+    ``key`` is a key that the primary should have served, and is used to test for its recovery.
+    ``lasting`` marks a problem that waiting will not solve, such as a wrong password.
+    """
 
     key: str
     problem: str
@@ -43,13 +54,14 @@ class _Outage(NamedTuple):
 
 
 class _Redirected(ShardUnavailable):
-    """The slot is on another primary, which the map now names."""
+    """A key's slot has moved to another primary. The slot map has been corrected already."""
 
 
 class Cluster:
-    """Thread-safe. It connects on first use. Methods raise ``ShardUnavailable``.
+    """Routes commands to the primaries of a Redis Cluster, and tracks which of them are down.
 
-    A shard is known by the address of its primary.
+    A shard is identified by the address of its primary. Connections are opened on first use.
+    Thread-safe. Methods raise ``ShardUnavailable``.
     """
 
     def __init__(self, url: str, timeout: float) -> None:
@@ -76,14 +88,18 @@ class Cluster:
         return composed(lambda url: read_cluster_url(url).of_node(shard), self._url.url)
 
     def refresh(self) -> None:
-        """Reads the map again. If no node answers, it stays as it is."""
+        """Reads the slot map again. If no node answers, the map stays as it is."""
         with suppress(redis.RedisError):
             in_thread(self._map.refresh, next(iter(self._outages.copy()), None))
 
     def on_primary(
         self, key: str, work: Callable[[SharedRedis], _T], *, may_repeat: Callable[[], bool]
     ) -> _T:
-        """Calls ``work`` with the primary that has a key; again if that has become another."""
+        """Calls ``work`` with the connection to the primary that has a key, and returns the result.
+
+        If the key has moved, ``work`` is called again with the new primary, provided that
+        ``may_repeat`` returns True.
+        """
         for _ in range(_MAX_REDIRECTIONS):
             try:
                 return self._call(self.shard_of(key), key, work)
@@ -93,9 +109,10 @@ class Cluster:
         return self._call(self.shard_of(key), key, work)
 
     def execute(self, commands: Sequence[Command[Any]], redirections: int = 0) -> None:
-        """Executes each command at its ``place``, in one round trip for each shard.
+        """Executes the commands, in one round trip for each shard.
 
-        If a shard fails, the commands of the others still get their replies.
+        A command goes to the shard that has the key in its ``place``. If a shard fails, the
+        commands for the other shards still get their replies before the error is raised.
         """
         by_shard: dict[str, list[Command[Any]]] = defaultdict(list)
         for command in commands:
@@ -110,7 +127,7 @@ class Cluster:
             raise errors[0]
 
     def close(self) -> None:
-        """A connection that a thread still uses is closed when its call ends."""
+        """Closes the connections. A connection that is in use is closed when its call ends."""
         self._closed.set()
         for server in self._servers.copy().values():
             server.client.connection_pool.disconnect(inuse_connections=False)
@@ -154,7 +171,7 @@ class Cluster:
         )
 
     def _load(self, key: str) -> None:
-        """Reads the map for the first of many callers."""
+        """Reads the slot map to find a key's primary, unless another thread has just done so."""
         with self._loading:
             if self._map.primary_of(key) or NO_SHARD in self._outages:
                 return
@@ -168,7 +185,10 @@ class Cluster:
                 self._outages[NO_SHARD] = outage
 
     def _watch(self) -> None:
-        """Starts the thread, unless it runs. It ends with the outages, and does in a fork."""
+        """Starts the thread that checks for the end of outages, unless it is running.
+
+        The thread ends when no outage is left, and does not survive a fork.
+        """
         with self._starting:
             if not (self._watcher and self._watcher.is_alive()):
                 self._watcher = threading.Thread(target=self._recover, name="shards", daemon=True)
@@ -197,7 +217,7 @@ class Cluster:
 
 
 class ClusteredRedis(SharedRedis):
-    """The Redis of ``redis.url``, together with the cluster that has the ledger."""
+    """A connection to both the main Redis (``redis.url``) and the cluster that has the ledger."""
 
     def __init__(
         self, url: str, cluster_url: str, timeout: float = 2.0, *, errors: str = "replace"
@@ -206,7 +226,7 @@ class ClusteredRedis(SharedRedis):
         self.cluster = Cluster(cluster_url, timeout)
 
     def execute(self, *commands: Command[Any]) -> None:
-        """Executes the commands that have a ``place`` in the cluster, and after that the others."""
+        """Sends the commands with a ``place`` to the cluster, then the rest to the main Redis."""
         if placed := [each for each in commands if each.place]:
             self.cluster.execute(placed)
         if len(placed) < len(commands):
@@ -225,6 +245,7 @@ def connect(settings: RedisSettings, *, errors: str = "replace") -> SharedRedis:
 
 
 def unanswered(commands: Iterable[Command[Any]]) -> list[Command[Any]]:
+    """Returns the commands that have no reply yet."""
     return [each for each in commands if not hasattr(each, "reply")]
 
 

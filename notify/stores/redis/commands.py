@@ -1,8 +1,12 @@
-"""Commands and scripts for Redis, and how several calls of one kind travel as one command.
+"""Redis commands and Lua scripts as objects, and the merging of similar calls into one command.
 
-Redis spends most of a short script's time on starting it, and on what every call repeats, such as
-reading the clock. So the calls that share a round trip and a ``Group`` are joined. A call that is
-alone is a group of one, and runs the same code.
+The stores build a ``Command`` for each call. ``connection.SharedRedis`` collects the commands of
+concurrent callers, and uses a ``Trip`` to send them in one round trip.
+
+Redis spends most of a short script's time on starting it, and on work that every call repeats, such
+as reading the clock. So calls that are in the same round trip and have an equal ``Group`` are
+merged into one command. These calls are the group's *members*. A single call is a group with one
+member, and runs the same code.
 """
 
 import hashlib
@@ -14,10 +18,13 @@ import redis
 
 _T = TypeVar("_T")
 
-# A script blocks the server while it runs: a few milliseconds for so many calls.
+# The most calls that are merged into one command. A script blocks the server while it runs, and
+# this many calls take a few milliseconds.
 _MAX_MEMBERS: Final = 200
 
-# The last three arguments say how KEYS and ARGV divide: the shared ones, then those of each member.
+# The Lua code that precedes every ``GroupScript``. KEYS and ARGV each have the shared values first,
+# and then the values of each member in turn. The last three arguments are the numbers of members,
+# of shared keys and of shared arguments.
 _GROUP_FUNCTIONS: Final = """
 local members, shared_keys, shared_args = unpack(ARGV, #ARGV - 2)
 members, shared_keys, shared_args = tonumber(members), tonumber(shared_keys), tonumber(shared_args)
@@ -51,21 +58,24 @@ def _unparsed(reply: Any) -> Any:
 
 
 class Group(Protocol):
-    """What commands have in common that can be sent as one. Equal groups are joined."""
+    """The shared part of several commands. Commands with equal groups are merged into one."""
 
     def join(self, members: "Sequence[Command[Any]]") -> Sequence[Any]:
-        """Returns the arguments of the one command."""
+        """Returns the arguments of the merged command."""
 
     def split(self, reply: Any, members: "Sequence[Command[Any]]") -> Sequence[Any]:
-        """Returns each member's part of its reply."""
+        """Divides the merged command's reply into one reply for each member."""
 
 
 class Command(Generic[_T]):
-    """A Redis command. After it was executed, ``reply`` holds what ``parse`` made of the reply.
+    """A Redis command. After its execution, ``reply`` holds the reply as converted by ``parse``.
 
-    Redis may refuse an ``optional`` command without failing the others; it then has no ``reply``. A
-    ``read_only`` command is safe to execute twice. In a ``group``, ``args`` are only those that the
-    group does not have. For a cluster, ``place`` is a key in the slot of the command's keys.
+    If Redis refuses an ``optional`` command, no error is raised, and the command has no ``reply``.
+    A ``read_only`` command is safe to execute twice. If the command has a ``group``, its ``args``
+    are only those that the group does not supply. ``script`` is the Lua text of a script call.
+
+    ``place`` routes a command to a shard of the cluster: it is a key in the same hash slot as the
+    command's keys. A command with an empty ``place`` goes to the main Redis.
     """
 
     __slots__ = ("args", "group", "optional", "parse", "place", "read_only", "reply", "script")
@@ -118,7 +128,11 @@ class Script:
 
 
 class GroupScript:
-    """A Lua script that returns the result of ``for_each_member``."""
+    """A Lua script that handles several calls, the group's members, in one execution.
+
+    The script's text must return the result of ``for_each_member``, which has a reply for each
+    call.
+    """
 
     def __init__(self, text: str) -> None:
         self._text = _GROUP_FUNCTIONS + text
@@ -134,7 +148,10 @@ class GroupScript:
         shared_args: tuple[Any, ...] = (),
         read_only: bool = False,
     ) -> Command[_T]:
-        """Returns one member's call. It is joined with those that share the same."""
+        """Returns the command for one call, whose own values are ``keys`` and ``args``.
+
+        It is merged with other calls that have the same ``shared_keys`` and ``shared_args``.
+        """
         group = _ScriptCalls(self._sha, shared_keys, shared_args, len(keys))
         return Command(
             *keys, *args, parse=parse, read_only=read_only, script=self._text, group=group
@@ -142,6 +159,8 @@ class GroupScript:
 
 
 class _ScriptCalls(NamedTuple):
+    """The group of a ``GroupScript``'s calls. ``own_keys`` is the number of keys of each call."""
+
     sha: str
     keys: tuple[str, ...]
     args: tuple[Any, ...]
@@ -160,9 +179,10 @@ class _ScriptCalls(NamedTuple):
 
 
 class OnKey(NamedTuple):
-    """A command that takes any number of fields or members of one key, such as HMGET or ZREM.
+    """The group for a command that takes any number of fields of one key, such as HMGET or ZREM.
 
-    A reply that is a list is divided. Any other concerns the whole group, and all members get it.
+    If the reply is a list, each caller gets the items for its own arguments. Any other reply
+    concerns the whole group, and every caller gets it.
     """
 
     name: str
@@ -179,7 +199,10 @@ class OnKey(NamedTuple):
 
 
 class Once(NamedTuple):
-    """A command that is sent once for all who ask for it at the same point of a round trip."""
+    """The group for identical commands: the command is sent once, and all callers get its reply.
+
+    Like all groups, it merges only commands that have the same position in their callers' lists.
+    """
 
     args: tuple[Any, ...]
 
@@ -191,15 +214,16 @@ class Once(NamedTuple):
 
 
 class Trip:
-    """The commands of several callers as one round trip. Each caller's keep their order.
+    """Arranges the commands of several callers as one round trip, and distributes the replies.
 
-    With ``texts``, the first call of each script carries its text, which Redis then knows again.
+    The commands of each caller keep their order. With ``texts``, the first call of each script
+    sends the script's text instead of its hash, which reloads a script that Redis has forgotten.
     """
 
     def __init__(self, callers: Sequence[Sequence[Command[Any]]], *, texts: bool = False) -> None:
         self._texts = texts
         self._count = len(callers)
-        # The members of each command that is sent, and the numbers of their callers.
+        # For each command to send: the commands merged into it, and the indexes of their callers.
         self._parts: list[tuple[list[Command[Any]], list[int]]] = []
         for position in range(max(map(len, callers), default=0)):
             joining: dict[Group | None, tuple[list[Command[Any]], list[int]]] = {}
@@ -227,7 +251,7 @@ class Trip:
         return joined
 
     def distribute(self, replies: Sequence[Any]) -> list[list[Any]]:
-        """Returns each caller's replies; for a refused command, that is the error."""
+        """Returns a list of replies for each caller. A refused command's reply is its error."""
         results: list[list[Any]] = [[] for _ in range(self._count)]
         for (members, numbers), reply in zip(self._parts, replies, strict=True):
             group = members[0].group

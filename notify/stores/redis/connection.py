@@ -2,7 +2,8 @@
 
 ``SharedRedis`` lets the threads or greenlets of a process share their round trips, and
 ``Replication`` waits until replicas have a write. Both build on ``open_redis``, the one place where
-a client is made. Errors of redis-py leave this module as ``LedgerUnavailable``.
+a client is made. Errors of redis-py leave this module as ``LedgerUnavailable``. That error is named
+after the ledger, which is the state of all notifications, but is raised for any data in Redis.
 """
 
 import os
@@ -44,7 +45,8 @@ _Commands = Sequence[Command[Any]]
 _MAX_CONNECTIONS: Final = 2**31
 _COUNT_REPLICAS_EVERY: Final = 5.0
 _UNENCODABLE: Final = (UnicodeEncodeError, redis.DataError)
-# What the scripts mean when they refuse to work on a partition; see ``moving``.
+# The ledger's Lua scripts fail with "ledger-is-KEY" if the ledger is being moved, or is on another
+# server than the process expects. These are the messages for operators; see ``ledger.moving``.
 _CLOSED: Final = {
     "moving": "the ledger is being moved; if that was interrupted, repeat notify ledger move",
     "cluster": "the ledger is on a cluster: set redis.cluster_url",
@@ -55,9 +57,9 @@ _CLOSED: Final = {
 class SharedRedis:
     """A connection to Redis whose round trips are shared by many threads or greenlets.
 
-    Commands that arrive while a round trip is under way are sent together in the next one
-    (auto-pipelining), where those of one group are joined. For greenlets, a thread makes the round
-    trip while they park.
+    Commands that arrive while a round trip is under way are sent together in the next round trip
+    (auto-pipelining), and commands with an equal ``group`` are merged. For greenlets, a thread
+    makes the round trip, so that the event loop is not blocked.
 
     It is safe after a fork. A call ends within twice ``timeout`` seconds: once for the round trip
     that is under way, and once for its own.
@@ -70,7 +72,7 @@ class SharedRedis:
         # A forked process must neither wait for its parent's threads nor do their work.
         self._queues: dict[int, _CallQueue] = {}
         self._batches = Batcher[_PendingCall](lambda calls: in_thread(self._send_calls, calls))
-        # These have a round trip of their own, so that a slow replica delays no other command.
+        # Calls that wait for replicas are batched apart, so that a slow replica delays no others.
         self._replicated_batches = Batcher[_PendingCall](
             lambda calls: in_thread(self._send_calls, calls, waiting=True)
         )
@@ -84,11 +86,14 @@ class SharedRedis:
         self._execute(commands, self._send_shared)
 
     def execute_alone(self, *commands: Command[Any]) -> None:
-        """Like ``execute``, for commands that block: no other thread waits for this connection."""
+        """Like ``execute``, but in its own round trip, so that a blocking command delays nobody."""
         in_thread(self._execute, commands, lambda call: self._send_calls([call]))
 
     def execute_replicated(self, *commands: Command[Any]) -> None:
-        """Like ``execute_alone``, where the last command is ``WAIT``. Greenlets share that one."""
+        """Like ``execute_alone``, for commands that end with ``WAIT``.
+
+        Concurrent greenlets share one round trip with a single ``WAIT``.
+        """
         if on_loop():
             self._execute(commands, self._replicated_batches.submit)
         else:
@@ -133,9 +138,10 @@ class SharedRedis:
                 self._send_calls([queue.calls.popleft() for _ in range(len(queue.calls))])
 
     def _send_calls(self, calls: "Sequence[_PendingCall]", *, waiting: bool = False) -> None:
-        """Sends the calls in one round trip. Each gets a result, whatever happens.
+        """Sends the calls in one round trip, and gives each call its replies or an error.
 
-        If they are ``waiting``, each ends with ``WAIT``, and only one is sent, after them all.
+        ``waiting`` means that each call ends with ``WAIT``. Only one ``WAIT`` is then sent, at the
+        end.
         """
         try:
             self._send_together(calls, waiting)
@@ -148,7 +154,7 @@ class SharedRedis:
                     self._send_calls([each])
 
     def _send_together(self, calls: "Sequence[_PendingCall]", waiting: bool) -> None:
-        """Gives each call a result, unless one of them cannot be encoded."""
+        """Sends the calls and sets their results. Raises if a call cannot be encoded."""
         try:
             trip = Trip(
                 [each.commands[:-1] if waiting else each.commands for each in calls],
@@ -173,9 +179,10 @@ class SharedRedis:
 def _repeat_forgotten(
     commands: _Commands, replies: list[Any], send: "Callable[[_PendingCall], object]"
 ) -> None:
-    """Sends the scripts that Redis did not know with their texts, and replaces their replies.
+    """Repeats the script calls that failed with NOSCRIPT, this time with the scripts' texts.
 
-    Reads that follow them must see what they write, so those are repeated too.
+    The new replies are written into ``replies``. Later read-only commands are repeated too, because
+    they must see what the scripts write.
     """
     forgotten = {n for n, reply in enumerate(replies) if isinstance(reply, NoScriptError)}
     later = range(min(forgotten), len(commands))
@@ -186,7 +193,7 @@ def _repeat_forgotten(
 
 
 class _PendingCall:
-    """The commands of one caller, and their replies or the error. ``texts`` is ``Trip``'s."""
+    """One caller's commands and their result. With ``texts``, scripts are sent in full."""
 
     __slots__ = ("commands", "result", "texts")
 
@@ -203,7 +210,7 @@ class _PendingCall:
 
 
 class _CallQueue:
-    """The calls for the next round trip, which the thread that holds ``lock`` makes."""
+    """The calls that wait for the next round trip. The thread that holds ``lock`` sends them."""
 
     def __init__(self) -> None:
         self.calls: deque[_PendingCall] = deque()
@@ -211,13 +218,14 @@ class _CallQueue:
 
 
 class Replication:
-    """Executes writes that count only when replicas have them.
+    """Executes writes, and waits until replicas have acknowledged them.
 
-    Redis replicates asynchronously: a claim that only the primary has is lost with the primary, and
-    the notification would be sent a second time. ``WAIT`` makes that unlikely, not impossible
-    (https://redis.io/docs/latest/commands/wait/); the ledger's marker shows when it happened.
+    Redis replicates asynchronously. If only the primary has a worker's claim (its exclusive right
+    to send a notification), a failover loses the claim, and the notification could be sent twice.
+    ``WAIT`` makes that unlikely, but not impossible (https://redis.io/docs/latest/commands/wait/).
+    The ledger detects such a loss with a counter; see ``ledger.scripts``.
 
-    ``wanted`` is a number of replicas. None means one, as long as the server has any.
+    ``wanted`` is the number of replicas to wait for. None means one if the server has any replica.
     """
 
     def __init__(
@@ -230,7 +238,7 @@ class Replication:
         self._next_count = clock()
 
     def execute(self, *commands: Command[Any]) -> int:
-        """Executes the commands, and returns how many awaited replicas lack what they wrote."""
+        """Executes the commands, and returns how many awaited replicas have not acknowledged."""
         awaited = self.awaited()
         if not awaited:
             self._redis.execute(*commands)
@@ -338,6 +346,10 @@ def _url_options(url: str) -> dict[str, Any]:
 
 
 def _login_options(url: str, key: str, encrypted: bool) -> dict[str, Any]:
+    """Returns the options that make connections follow a rotating password.
+
+    ``key`` names the URL's option that has the password.
+    """
     password = composed(lambda each: _url_options(each).get(key, ""), url)
     return {
         "connection_class": EncryptedServerConnection if encrypted else ServerConnection,
@@ -393,11 +405,13 @@ def translated(client: redis.Redis) -> Iterator[None]:
 
 
 def _unavailable(client: redis.Redis, error: redis.RedisError) -> LedgerUnavailable:
-    """Returns our error for one of redis-py. It names the kind of error and quotes no values.
+    """Converts an error of redis-py to a ``LedgerUnavailable`` that quotes no command's values.
 
-    If there is no connection, it also names the server and the reason that the system gives.
-    If the server no longer takes writes, idle connections to it are closed, so that the next
-    command finds the new primary through DNS or the sentinels.
+    The message names the kind of error. For a connection error, it also names the server and the
+    operating system's reason.
+
+    If the server refuses writes, as a demoted primary does, idle connections to it are closed, so
+    that the next command finds the new primary through DNS or the sentinels.
     """
     text = str(error)
     if closed := next((each for each in _CLOSED if f"ledger-is-{each}" in text), None):

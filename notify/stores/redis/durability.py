@@ -1,4 +1,10 @@
-"""Waits until earlier writes survive the death of Redis: on its disk, or on its replicas."""
+"""Waits until earlier writes would survive a crash of Redis.
+
+Redis replies to a write before the write is on disk or on a replica. Code that must not lose a
+write, such as the storing of a scheduled notification, therefore calls ``wait_until_durable``
+before it reports success. The setting ``redis.durability`` says whether that waits for the
+append-only file's fsync or for the replicas.
+"""
 
 import logging
 import time
@@ -14,6 +20,8 @@ from notify.stores.redis.connection import Replication, SharedRedis, appends, tr
 
 log = logging.getLogger(__name__)
 
+# Advice in the errors about a server without an append-only file, or with an unknown eviction
+# policy.
 WITHOUT_FILE: Final = 'for a managed server with replicas, set redis.durability = "replicas"'
 WITHOUT_POLICY: Final = (
     "if your service hides it, choose noeviction there and set redis.assume_noeviction = true"
@@ -21,8 +29,9 @@ WITHOUT_POLICY: Final = (
 SKIPS_FSYNC: Final = "no-appendfsync-on-rewrite"
 FSYNC_SETTINGS: Final = "*appendfsync*"
 
-# By default Redis calls fsync once a second, and a second later if the disk is slow.
 _UNCONFIRMED: Final = "cannot confirm that Redis has written to disk"
+# Seconds to wait for an fsync. By default Redis calls fsync once a second, and a second later if
+# the disk is slow.
 _TIMEOUT: Final = 5.0
 _POLL_SECONDS: Final = 0.02
 _SECOND: Final = 1_000_000
@@ -38,7 +47,10 @@ def check_can_keep(redis: SharedRedis, settings: RedisSettings) -> None:
 
 
 def wait_until_durable(redis: SharedRedis, settings: RedisSettings, *, marker: str) -> None:
-    """Waits for what ``settings.durability`` names. Raises ``LedgerUnavailable``."""
+    """Waits until earlier writes are on disk or on the replicas, as ``settings.durability`` says.
+
+    ``marker`` is a scratch key for ``wait_for_fsync``. Raises ``LedgerUnavailable``.
+    """
     if settings.durability == "replicas":
         Replication(redis, settings.replicas).confirm(settings.prefix)
     else:
@@ -48,8 +60,9 @@ def wait_until_durable(redis: SharedRedis, settings: RedisSettings, *, marker: s
 def wait_for_fsync(redis: SharedRedis, *, marker: str) -> None:
     """Returns once all earlier writes are on disk, unless the server calls no fsync at all.
 
-    WAITAOF covers only the writes of its own connection, so this sets the key ``marker`` there
-    first: Redis appends commands to its file in order. Raises ``LedgerUnavailable``.
+    WAITAOF covers only the writes of its own connection, so this first sets the scratch key
+    ``marker`` on that connection. Redis appends commands to its file in order, so all earlier
+    writes are on disk once that key is. Raises ``LedgerUnavailable``.
     """
     deadline = time.monotonic() + _TIMEOUT
     with translated(redis.client), redis.client.client() as connection:
@@ -74,9 +87,9 @@ def _wait_with_waitaof(connection: Any, timeout_ms: int, deadline: float) -> boo
 
 
 def _is_skipping_fsync(connection: Any) -> bool:
-    """Whether WAITAOF stayed unconfirmed because the server does not try, and not for a slow disk.
+    """Returns whether WAITAOF timed out because the server calls no fsync, and not for a slow disk.
 
-    Waiting would then never end, so this logs a warning instead.
+    Waiting for such a server would never end, so this logs a warning, and the caller goes on.
     """
     if fsync_policy(connection) in ("always", "everysec"):
         return False
@@ -88,11 +101,11 @@ def _is_skipping_fsync(connection: Any) -> bool:
 
 
 def _wait_with_info(connection: Any, deadline: float) -> bool:
-    """Follows the fsync of ``appendfsync everysec`` in INFO.
+    """Waits for an fsync by polling INFO. Returns False if the fsync fails or is late.
 
-    Once an fsync is due and none is running, Redis starts one before it reads the next command,
-    unless an earlier one has covered all writes. So after two reports of no running fsync, both
-    from after that time, the writes are on disk.
+    With ``appendfsync everysec``, once an fsync is due and none is running, Redis starts one before
+    it reads the next command, unless an earlier fsync has covered all writes. So the writes are on
+    disk when INFO has twice shown no running fsync after the due time.
     """
     info, policy = connection.info(), fsync_policy(connection)
     if not int(info.get("aof_enabled", 1)):
@@ -123,9 +136,10 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
 
 
 def fsync_policy(connection: Any) -> str:
-    """Returns ``appendfsync``, or "unknown" if it says nothing about the next write.
+    """Returns the server's setting ``appendfsync``, or "unknown" if that cannot be relied on.
 
-    That is so if the server refuses CONFIG, as hosted ones do, or skips fsync while it saves.
+    The result is "unknown" if the server refuses CONFIG, as hosted servers do, or if it is
+    configured to skip fsync while it saves or rewrites its files.
     """
     try:
         config = connection.config_get(FSYNC_SETTINGS)

@@ -1,4 +1,10 @@
-"""Notices when an address leads to another primary than before. Two would be two ledgers."""
+"""Detects that a Redis address has begun to lead to a different primary server.
+
+That happens after a restart, a failover or a change in DNS. If old connections stayed with the
+former server, workers would record their sends in two places, and could send a notification twice.
+So each new connection reports the server's ``run_id`` here, and the connections in
+``redis_internals`` reconnect if they were opened before the last change.
+"""
 
 import logging
 import math
@@ -11,12 +17,17 @@ from notify.runtime.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
 
-# Seconds. If an address alternates between servers, connections must not keep replacing each other.
+# The least number of seconds between two recorded changes. If an address alternates between
+# servers, connections must not keep replacing each other.
 _SETTLING: Final = 30.0
 
 
 class ServerIdentity:
-    """The primary at one address. Connections from before ``changed_at`` lead to another one."""
+    """Tracks which primary answers at one address.
+
+    ``changed_at`` is the monotonic time at which another primary was last noticed. Connections that
+    were opened earlier may still lead to the former primary.
+    """
 
     def __init__(self, address: str) -> None:
         self.changed_at = -math.inf
@@ -24,7 +35,7 @@ class ServerIdentity:
         self._last: tuple[str, str | None, float] | None = None
 
     def remember(self, info: Mapping[str, str]) -> None:
-        """Takes the reply to ``INFO`` on a new connection."""
+        """Compares a new connection's reply to ``INFO`` with the last one, and logs a change."""
         if info.get("role") != "master" or "run_id" not in info:
             return
         now = time.monotonic()
@@ -36,7 +47,7 @@ class ServerIdentity:
         _, history, seen_at = last
         uptime = info.get("uptime_in_seconds", "")
         ran_together = uptime.isdecimal() and int(uptime) - 1 > now - seen_at
-        # A replica that was promoted remembers its primary's history.
+        # A promoted replica also ran beside its primary, but has that primary's replication id.
         if ran_together and history != info.get("master_replid2"):
             log.error("two Redis servers have one address", extra=recurring(address=self._address))
         else:
@@ -45,5 +56,5 @@ class ServerIdentity:
 
 @lru_cache(256)
 def identity_at(host: str, port: int) -> ServerIdentity:
-    """All clients of a process share it, so that they move together."""
+    """Returns an address's tracker. All clients of a process share it, and so switch together."""
     return ServerIdentity(f"[{host}]:{port}" if ":" in host else f"{host}:{port}")

@@ -1,6 +1,8 @@
-"""The adapter for redis-py's internals: its connections, searches for primaries, and serializer.
+"""Subclasses and helpers that depend on the internals of the library redis-py.
 
-Each part works around a fault for which redis-py has no option.
+They cover connections, the search for a primary through sentinels or in a cluster, and the encoding
+of commands. Each works around a fault or a cost for which redis-py has no option. They are kept in
+one module, so that there is one place to check when redis-py is upgraded.
 """
 
 import threading
@@ -34,15 +36,15 @@ _DRIVER: Final = redis.DriverInfo(lib_version=redis.__version__)
 
 
 class MajoritySentinels(Sentinel):
-    """Asks a majority of the sentinels, and believes the one that knows the latest failover.
+    """Finds the master by asking a majority of the sentinels, and trusts the latest failover.
 
-    redis-py believes the first that answers. A sentinel that is cut off together with the old
-    master goes on naming that one, so a client that reaches both sides would never find the new
-    one. redis-py's search is not safe for threads either (github.com/redis/redis-py/pull/4331).
+    redis-py trusts the first sentinel that answers. A sentinel that is cut off together with the
+    old master goes on naming the old master, so a client that reaches both sides would never find
+    the new one. redis-py's search is not thread-safe either (github.com/redis/redis-py/pull/4331).
     """
 
     def __init__(self, addresses: Sequence[tuple[str, int]], **options: Any) -> None:
-        """``options`` are those of a pool, because a client takes no class for its connections."""
+        """``options`` go to each sentinel's pool, since only a pool takes a connection class."""
         super().__init__([])
         pools = (redis.ConnectionPool(host=host, port=port, **options) for host, port in addresses)
         self.sentinels = [redis.Redis.from_pool(pool) for pool in pools]
@@ -59,18 +61,18 @@ class MajoritySentinels(Sentinel):
                 states.append(state)
             if len(states) > len(sentinels) // 2 and self._usable(states, service_name):
                 break
-        # A silent sentinel costs its timeout only once.
+        # Ask the sentinels that did not answer last from now on, to avoid repeating their timeouts.
         self.sentinels = sorted(sentinels, key=lambda each: each in silent)
         if state := self._usable(states, service_name):
             return state["ip"], state["port"]
         raise MasterNotFoundError(service_name)
 
     def _usable(self, states: Sequence[Any], service_name: str) -> Any:
-        """Returns an answer of the latest epoch that has the master up, or None.
+        """Returns an answer that has the latest epoch and reports the master as up, or None.
 
-        The sentinel that leads a failover has the new epoch first, but names the former master
-        until all replicas follow the new one. If that master is back, it would take writes that
-        are lost when it is demoted.
+        Answers from a failover in progress are ignored. The sentinel that leads a failover has the
+        new epoch first, but names the former master until all replicas follow the new one. If the
+        former master is back, it would accept writes that are lost when it is demoted.
         """
         epoch = max((each["config-epoch"] for each in states), default=0)
         settled = (each for each in states if "failover_in_progress" not in each["flags"])
@@ -79,7 +81,7 @@ class MajoritySentinels(Sentinel):
 
 
 class _DirectSerializer(HiredisRespSerializer):
-    """Skips redis-py's look at each argument, which takes longer than hiredis needs to pack it."""
+    """Passes commands straight to hiredis, since redis-py's checks take longer than packing."""
 
     def pack(self, *args: Any) -> Any:
         if isinstance(args[0], str) and " " not in args[0]:
@@ -91,7 +93,11 @@ class _DirectSerializer(HiredisRespSerializer):
 
 
 class ServerConnection(redis.Connection):
-    """A connection with a lifetime, which follows its password's file and its address."""
+    """A connection that follows changes of the server's address and password.
+
+    It reconnects when it has reached its maximum age, or when its address leads to another primary.
+    It logs in with the current password from ``passwords``, which follows the password's file.
+    """
 
     _sock: Any
 
@@ -108,7 +114,10 @@ class ServerConnection(redis.Connection):
         return self._opened < identity_at(self.host, self.port).changed_at
 
     def connect(self) -> None:
-        """The pool calls this whenever it lends the connection, so no command is under way."""
+        """Connects, after dropping a socket that is too old or leads to a former primary.
+
+        The pool calls this whenever it lends the connection, so no command is under way.
+        """
         if self._sock and (self.is_superseded or self._is_due()):
             self.disconnect()
         super().connect()
@@ -137,7 +146,7 @@ class ServerConnection(redis.Connection):
 
 
 class EncryptedServerConnection(ServerConnection, SSLConnection):
-    """The same over TLS. redis-py reads the certificates' files anew for each connection."""
+    """A ``ServerConnection`` over TLS. redis-py rereads the certificates for each connection."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -154,21 +163,25 @@ class EncryptedServerConnection(ServerConnection, SSLConnection):
             vars(self).update(paths)
             connect(*arguments, **options)
 
-        # Its subclasses, such as a wrong password, come after TLS has succeeded.
+        # Subclasses of ConnectionError, as for a wrong password, occur after TLS has succeeded.
         self._files.call(connect_with, lambda error: type(error) is redis.ConnectionError)
 
 
 class MasterConnection(ServerConnection, SentinelManagedConnection):
-    """Disconnects when a read fails, as redis-py's other connections do.
+    """A connection to the master that the sentinels name. It disconnects when a read fails.
 
-    Otherwise the next command would get the late reply
-    (https://github.com/redis/redis-py/pull/4292).
+    redis-py does that only for its other connections. Without it, the next command would get the
+    failed command's late reply (https://github.com/redis/redis-py/pull/4292).
     """
 
     _extended = 0.0
 
     def _is_due(self) -> bool:
-        """Without the sentinels it would have no successor, so it then gets another lifetime."""
+        """Returns whether the connection is old enough to be replaced.
+
+        While the sentinels name no master, no replacement could be opened, so the connection gets
+        another lifetime instead.
+        """
         if not has_expired(max(self._opened, self._extended)):
             return False
         try:
@@ -191,15 +204,16 @@ class MasterConnection(ServerConnection, SentinelManagedConnection):
 
 
 class EncryptedMasterConnection(MasterConnection, EncryptedServerConnection):
-    """The same over TLS."""
+    """A ``MasterConnection`` over TLS."""
 
 
 class SlotMap:
-    """redis-py's map of a cluster's slots, first read from ``nodes``, which are "host:port".
+    """The map that says which primary of a cluster has which hash slot.
 
-    ``RedisCluster`` has the same map, but cannot be created while the first primary is down: it
-    asks that one for the list of commands. The map itself never closes its connections, so they
-    are closed here after each use.
+    It wraps redis-py's ``NodesManager``, and is first read from ``nodes``, each "host:port".
+    ``RedisCluster`` has the same map, but cannot be created while the first primary is down,
+    because it asks that primary for the list of commands. ``NodesManager`` never closes its
+    connections, so they are closed here after each use.
     """
 
     def __init__(self, nodes: Sequence[str], options: Mapping[str, Any]) -> None:
@@ -220,14 +234,17 @@ class SlotMap:
             return None
 
     def refresh(self, suspect: str | None = None) -> None:
-        """Asks the nodes in turn, the ``suspect`` last. Raises the ``RedisError`` of the last."""
+        """Reads the map from the first node that answers. The node ``suspect`` is asked last.
+
+        If no node answers, this raises the last node's ``RedisError``.
+        """
         try:
             with self._creating:
                 if self._manager is None:
                     nodes = [ClusterNode(*each) for each in self._first]
                     self._manager = NodesManager(nodes, from_url=True, **self._options)
                     return
-            # The first names stay useful if all nodes have got new addresses.
+            # The configured host names still work if all nodes have got new IP addresses.
             self._manager.initialize(self._first, False, suspect)
             return
         except RedisClusterException as error:
@@ -243,6 +260,7 @@ class SlotMap:
         raise cause if isinstance(cause, redis.RedisError) else redis.ConnectionError()
 
     def follow(self, moved: MovedError) -> None:
+        """Corrects the map for the slot that a MOVED reply names."""
         if moved.slot_id in self._manager.slots_cache:
             self._manager.move_slot(moved)
 
@@ -254,7 +272,7 @@ class SlotMap:
 
 
 def pipelined(client: redis.Redis, commands: Sequence[Sequence[Any]]) -> list[Any]:
-    """Returns the replies of one round trip; for a refused command, that is the error.
+    """Sends commands in one round trip, and returns their replies or, if refused, their errors.
 
     This is cheaper than redis-py's ``Pipeline``, which also prepares retries and metrics.
     """

@@ -1,4 +1,8 @@
-"""Has Redis rewrite its append-only file, which until then holds everything that was deleted."""
+"""Makes Redis rewrite its append-only file, so that deleted data also leaves the disk.
+
+The file is a log of all writes, so it still contains deleted values until it is rewritten. The
+erasure of a person's data uses this module after it has deleted the person's keys.
+"""
 
 import time
 from collections.abc import Mapping
@@ -13,8 +17,11 @@ _POLL_SECONDS: Final = 0.05
 
 
 def rewrite_append_only_file(redis: SharedRedis) -> str | None:
-    """Returns None once the file holds nothing that was deleted before the call, and otherwise the
-    reason. Raises ``LedgerUnavailable``."""
+    """Starts a rewrite of the server's append-only file, and waits until it has ended.
+
+    Returns None once the file holds nothing that was deleted before the call, or if the server has
+    no such file. Otherwise returns a description of the problem. Raises ``LedgerUnavailable``.
+    """
     client: Any = redis.client
     deadline = time.monotonic() + _TIMEOUT
     with translated(client):
@@ -34,7 +41,7 @@ def rewrite_append_only_file(redis: SharedRedis) -> str | None:
 
 
 def _begin_rewrite(client: Any) -> bool:
-    """Returns False if another rewrite came first."""
+    """Starts a rewrite. Returns False if another rewrite is already in progress."""
     try:
         client.bgrewriteaof()
     except ResponseError as error:

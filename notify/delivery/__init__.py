@@ -1,8 +1,10 @@
-"""The pipeline, which takes each notification from a queue to a provider.
+"""The pipeline, which takes each notification from a queue to a provider (such as an SMS gateway).
 
-Read ``pipeline`` (send, decide, record) first, and then ``claiming`` (reserve, claim).
-``providers`` chooses the provider. The package ``worker`` runs the pipelines.
+For each message, a worker reserves a provider, claims (locks) the notification's id in Redis, sends
+it, decides whether to retry, and records the outcome. Read ``pipeline`` (send, decide, record)
+first, and then ``claiming`` (reserve, claim). ``providers`` chooses the provider. The package
+``worker`` runs the pipelines.
 
-Touches RabbitMQ through ``broker``, Redis through ``ledger``, ``directory`` and ``limits``, and
-gateways through ``providers``.
+This package reaches RabbitMQ through ``stores.broker``, Redis through ``stores.ledger``,
+``stores.directory`` and ``stores.limits``, and the gateways through ``notify.providers``.
 """

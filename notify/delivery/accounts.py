@@ -1,7 +1,13 @@
-"""Tenants' accounts in a worker: reads them, takes their trials, and counts their results.
+"""Loads tenants' own provider accounts for a worker, and tracks whether each account works.
 
-An account's breaker is in Redis, and is read with the account. So a worker knows nothing about
-the accounts that it does not use, and keeps only so many of the others.
+A tenant (a customer organization) can send through its own account at a provider, with its own
+credentials or sender. The delivery pipeline uses this module to read and decrypt a tenant's
+accounts before a send, and to count the result afterwards. Each account has its own circuit
+breaker, so that one tenant's bad credentials stop nobody else. When that breaker is half open, one
+send at a time may test the account, which is called a trial.
+
+The breaker's state is in Redis, and is read together with the account. So a worker knows nothing
+about accounts that it does not use, and caches only a limited number of the others.
 """
 
 import logging
@@ -36,7 +42,7 @@ _HARMLESS: Final = (FailureKind.RECIPIENT, FailureKind.LIMITED, FailureKind.DEFE
 
 
 class TenantAccounts:
-    """The accounts on one channel, for all its queues. Thread-safe."""
+    """The tenants' accounts on one channel, shared by all its queues. Thread-safe."""
 
     def __init__(self, stores: Stores, health: ProviderHealth) -> None:
         self._stores = stores
@@ -74,7 +80,10 @@ class TenantAccounts:
         return open_account(tenant, stored, provider, self._stores.settings.encryption)
 
     def counted_as(self, account: "OpenAccount") -> ProviderRef:
-        """Returns whose limits apply: the account's if it has secrets, and else the provider's."""
+        """Returns the name under which the account's sends count towards rate limits and quotas.
+
+        An account with its own secrets has its own limits. Any other shares the provider's.
+        """
         own = f"/{account.tenant}" if account.stored.has_secrets else ""
         return ProviderRef(channel=self._health.channel, provider=account.stored.provider + own)
 
@@ -90,11 +99,15 @@ class TenantAccounts:
             self._stores.accounts.return_trial(account.tenant, account.stored)
 
     def record_slow_down(self, account: "OpenAccount") -> None:
-        """Makes the account's sends ask for slots for a while. Raises ``LedgerUnavailable``."""
+        """Records that the provider has asked this account to send more slowly.
+
+        For a while, the account's sends then go through the rate limiter even if no limit is
+        configured. Raises ``LedgerUnavailable``.
+        """
         self._stores.accounts.record_slow_down(account.tenant, account.stored)
 
     def success_commands(self, own: OwnAccounts, name: str) -> Sequence[Command[Any]]:
-        """Returns the commands that end an account's failures, if it has any."""
+        """Returns the Redis commands that reset an account's failures, if any, after a success."""
         account = own.by_provider[name]
         if not (account.has_failed or name in own.health):
             return ()
@@ -110,9 +123,9 @@ class TenantAccounts:
         retry_in: float,
         report: Callable[[Notification], bool],
     ) -> None:
-        """Counts a failed attempt, and tells the application once if its account is failing.
+        """Counts a failed attempt, and tells the application once if the account is failing.
 
-        ``report`` publishes that event, and returns whether it could. Never raises.
+        ``report`` publishes that status callback, and returns whether it could. Never raises.
         """
         account, message, store = reservation.account, envelope.notification, self._stores.accounts
         assert account is not None
@@ -120,7 +133,8 @@ class TenantAccounts:
         counts = not (evidence in _HARMLESS or failure.is_blocked)
         if not (counts or reservation.account_trial):
             return
-        # As for a provider, a message that is refused again says nothing about the others.
+        # A retry that is refused again may be at fault itself, so it does not count for the
+        # breaker.
         result: str = breaker_result(failure, reservation.first_attempt)
         is_evidence = result == "failed" or reservation.first_attempt or reservation.account_trial
         account.has_failed = True
@@ -135,7 +149,9 @@ class TenantAccounts:
             )
             if not (since and counts):
                 return
-            # The provider's streak needs three different names.
+            # The provider as a whole counts as failing only after failures under three different
+            # names. So one tenant's failures share a name, unless the provider has refused the
+            # site's own credentials.
             name = f"tenant {account.tenant}"
             is_shared = not (account.stored.has_secrets or account.problem)
             if is_shared and is_denial and failure.fault is FaultScope.OUTAGE:

@@ -1,4 +1,10 @@
-"""Checks a notification against the allowlist, using the right address for each kind."""
+"""Checks a notification against the site's allowlist.
+
+A site with an allowlist, such as a staging site, sends only to the addresses on it. Workers check
+this before each send. The address to check depends on the kind of notification: a status callback's
+recipient is a placeholder for a configured URL, and some kinds, such as workflows and broadcasts,
+only produce other notifications and need no check.
+"""
 
 from typing import assert_never
 
@@ -14,6 +20,7 @@ from notify.core.workflows.inbox import INBOX_CHANNEL
 
 
 def may_reach(notification: Notification, allowlist: Allowlist, settings: ChannelSettings) -> bool:
+    """Whether the allowlist lets this notification through. ``settings`` are its channel's."""
     channel, recipient = notification.channel, notification.recipient
     match kind := notification.kind:
         case Kind.PLAIN | Kind.MESSAGE:
@@ -21,7 +28,8 @@ def may_reach(notification: Notification, allowlist: Allowlist, settings: Channe
             return channel == INBOX_CHANNEL or allowlist.allows(channel, recipient, person)
         case Kind.CALLBACK:
             return allowlist.allows(channel, _callback_url(recipient, settings))
-        case Kind.DELIVERY:  # its URL is judged once the claim has read it
+        # A webhook to a tenant's endpoint is checked later, once its URL has been read from Redis.
+        case Kind.DELIVERY:
             return True
         case Kind.RUN | Kind.DIGEST | Kind.BROADCAST | Kind.EVENT | Kind.HEARTBEAT:
             return True  # these never leave the site

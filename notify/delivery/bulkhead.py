@@ -1,17 +1,20 @@
-"""The bulkhead: shares the concurrency of one queue among webhook endpoints. No I/O.
+"""A bulkhead that keeps slow webhook URLs from using up a worker's concurrency. No I/O.
 
-An endpoint that does not respond keeps a slot busy until the deadline of the send. So there are
-limits on three levels: for each URL, for each host, and in total. The worse an endpoint has
-responded lately, the lower the limits that apply to it. With 32 slots:
+Each queue of a worker has a fixed number of slots for concurrent sends, and a URL that does not
+respond keeps a slot busy until the send's deadline. So every send to a webhook URL (a receiver)
+must first get a slot from the ``Bulkhead``, which has limits on three levels: for each URL, for
+each host, and in total. The worse a URL has responded lately, the lower the limits that apply to
+it. For a host and in total, each column below also counts the sends of the columns to its left.
+With 32 slots:
 
     sends in flight            silent   or slow   or unknown   or quick
     to one URL                      1         8            2         24
     to one host                     8         8           16         24
     in total                        8        16           24         32
 
-A URL starts with 2 and gains one with each response. A send that has taken more than a second
-counts as slow from then on. If a single URL or a single host has used up a limit, the
-others still share 4 more slots, unless they are slow or silent themselves.
+A URL starts with a limit of 2, and gains one with each response. A send that has taken more than a
+second counts as slow from then on. If a single URL or a single host has used up a limit, the others
+still share 4 more slots, unless they are slow or silent themselves.
 """
 
 import threading
@@ -25,18 +28,21 @@ from typing import Final
 from notify.runtime.loop import Condition
 from notify.stores.limits.limits import server_of
 
-# A response within so many seconds is quick. No delivery waits longer than that for a slot.
+# A response within this many seconds is quick. No delivery waits longer than that for a slot.
 QUICK: Final = 1.0
-# A limit under which no send has begun for so long is stuck, unless its host is usually this slow.
+# A full limit counts as stuck if no send has begun under it for this many seconds, unless the host
+# usually takes that long to respond.
 _STUCK_AFTER: Final = 0.4
-# While slow sends are at their limit, only a URL that responded this recently counts as quick.
+# While slow sends are at their limit, a URL counts as quick only if it has responded within this
+# many seconds.
 _RECENT: Final = 3.0
 # How soon a waiting delivery notices that other hosts have freed slots.
 _POLL_INTERVAL: Final = 0.05
-# Postponed notifications return one by one: at least so far apart, and all within this time.
+# Postponed notifications return one by one, at least ``_SHORTEST_GAP`` seconds apart, and all
+# within ``_LONGEST_SPREAD`` seconds.
 _SHORTEST_GAP: Final = 0.01
 _LONGEST_SPREAD: Final = 300.0
-# When the bulkhead knows so many URLs, it forgets those that are idle.
+# When the bulkhead knows this many URLs, it forgets the idle ones.
 _MAX_RECEIVERS: Final = 4096
 
 
@@ -53,7 +59,10 @@ class Responsiveness(IntEnum):
 
 @dataclass(slots=True)
 class _Limit:
-    """Counts sends in flight by member: by URL for a host, and by host for the totals."""
+    """A limit of ``most`` concurrent sends, which also counts the sends of each member.
+
+    The members of a host's limit are its URLs, and those of a total limit are the hosts.
+    """
 
     most: int
     sending: int = 0
@@ -91,7 +100,7 @@ class _Host:
 class ReceiverStats:
     """A worker's statistics for a webhook URL.
 
-    Times are seconds, instants by the bulkhead's clock.
+    Durations are in seconds, and points in time are readings of the bulkhead's clock.
     """
 
     url: str
@@ -117,7 +126,10 @@ class ReceiverStats:
 
 @dataclass(kw_only=True, slots=True, eq=False)
 class SendSlot:
-    """The right to one send to a URL. It counts in the limits from ``responsiveness`` upwards."""
+    """The right to one send to a URL.
+
+    It counts towards the limits of the class ``responsiveness`` and of all better classes.
+    """
 
     receiver: ReceiverStats
     responsiveness: Responsiveness
@@ -146,7 +158,7 @@ class Bulkhead:
         self._lock = threading.Lock()
         self._receivers: dict[str, ReceiverStats] = {}
         self._hosts: dict[str, _Host] = {}
-        # The slots that do not count as slow yet, oldest first.
+        # The slots in use that have not yet been held long enough to count as slow, oldest first.
         self._young: OrderedDict[SendSlot, None] = OrderedDict()
         self._waiting = 0
 
@@ -240,7 +252,7 @@ class Bulkhead:
         return Responsiveness.QUICK
 
     def _full_since(self, receiver: ReceiverStats, responsiveness: Responsiveness) -> float | None:
-        """Returns None if there is room, or else when the limit in the way last made progress."""
+        """Returns None if the URL may take a slot, or else when the full limit last moved."""
         if receiver.sending >= receiver.share:
             return receiver.last_heard
         host = receiver.host

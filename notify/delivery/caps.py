@@ -1,4 +1,10 @@
-"""Applies a channel's caps for each country or prefix, which limit the cost of SMS pumping."""
+"""Applies the caps on messages to each country, prefix or block of phone numbers.
+
+Caps limit the cost of SMS pumping, a fraud in which an attacker triggers many messages to numbers
+that earn them money. Each cap allows a number of messages in a period, counted in Redis in a window
+for each group of numbers. A worker counts a message here before it reserves a provider. A message
+over a cap is not sent, and fails with the reason ``capped``.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,7 +23,8 @@ from notify.stores.limits import CapWindow, Limits
 class Capped(PermanentFailure):
     """The failure of a message whose destination has reached a cap.
 
-    The detail names no block of numbers, which may be most of a number.
+    For a cap on a block of numbers, the text names only the country, because the block could reveal
+    most of the recipient's number.
     """
 
     def __init__(self, cap: DestinationCap, window: CapWindow, country: str) -> None:
@@ -42,15 +49,17 @@ class DestinationCaps:
         self._limits = limits
         self._caps = caps
         if caps:
-            load_numbering_plans()  # now, and not on the event loop
+            # Load the phone number data now, because doing so later would block the event loop.
+            load_numbering_plans()
 
     def __bool__(self) -> bool:
         return bool(self._caps)
 
     def take(self, notification: Notification, suppression_key: str) -> Counted | None:
-        """Counts a message in all of its windows, or in none.
+        """Counts a message in every window that applies to it, or in none if one is full.
 
-        A suppressed recipient is not counted. Raises ``Capped`` and ``LedgerUnavailable``.
+        Nothing is counted if ``suppression_key`` exists in Redis, since the recipient is then
+        blocked anyway. Raises ``Capped`` and ``LedgerUnavailable``.
         """
         country, caps = self._windows(notification)
         if not caps:

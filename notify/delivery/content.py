@@ -1,7 +1,10 @@
-"""Keeps the content of sent messages. Sending never waits for that, and never fails with it.
+"""Keeps copies of sent messages, so that operators can view or resend them later.
 
-A delivery only appends to a buffer. A thread with a connection of its own compresses the copies,
-and publishes many in one message. What does not fit, or is not confirmed, is counted and dropped.
+If a channel is set to keep content, the worker offers each sent message to ``ContentKeeper``, which
+only appends it to a buffer. A background thread compresses the copies and publishes them in batches
+to RabbitMQ, from where the archiver process stores them in SQL. Sending never waits for this, and
+never fails because of it: a copy that does not fit the buffer, or that RabbitMQ does not confirm,
+is counted and dropped.
 """
 
 import logging
@@ -54,7 +57,10 @@ class _Waiting(NamedTuple):
 
 
 class ContentKeeper:
-    """Thread-safe. ``publisher`` must be its own, because RabbitMQ may close the channel."""
+    """Buffers copies of sent messages, and publishes them in a thread. Thread-safe.
+
+    ``publisher`` must not be shared with deliveries, because RabbitMQ may close its channel.
+    """
 
     def __init__(
         self, publisher: Publisher, metrics: WorkerMetrics, *, buffer_bytes: int = BUFFER_BYTES
@@ -68,7 +74,8 @@ class ContentKeeper:
         self._waiting: deque[_Waiting] = deque()
         self._size = 0
         self._has_work, self._is_due, self._closed = (threading.Event() for _ in range(3))
-        # It is not one of the worker's jobs: if those hang, the worker is restarted.
+        # The thread is deliberately not one of the worker's supervised jobs, because the worker is
+        # restarted if one of those hangs.
         self._thread = threading.Thread(target=self._run, name="notify-content", daemon=True)
         self._thread.start()
 
@@ -97,7 +104,7 @@ class ContentKeeper:
                 self._is_due.set()
 
     def close(self) -> None:
-        """Publishes what waits, for at most a few seconds."""
+        """Publishes the copies that are still buffered, waiting for at most a few seconds."""
         with self._lock:
             for each in (self._closed, self._is_due, self._has_work):
                 each.set()
@@ -119,7 +126,8 @@ class ContentKeeper:
         try:
             if batch:
                 self._publisher.publish(CONTENT, encode_kept([*map(self._copy_of, batch)]))
-        except Exception as error:  # even a bug must only cost these copies
+        # Catch everything, so that even a bug loses only these copies.
+        except Exception as error:
             reason = "queue_full" if isinstance(error, QueueFull) else "unpublished"
             self._dropped.labels(reason).inc(len(batch))
             log.warning("content not kept", extra=recurring(queue=CONTENT, problem=_why(error)))
@@ -163,12 +171,16 @@ def _why(error: Exception) -> str:
 def _person_of(message: Notification) -> str | None:
     if recipient_kind(message.channel) is PERSON_ID:
         return person_key(message.recipient)
-    label = InternalLabels(message.labels).person  # any publisher can write it
+    # Validate the label, because any publisher can write it.
+    label = InternalLabels(message.labels).person
     return label if label and KEY_PATTERN.fullmatch(label) else None
 
 
 def _fitted(notification: Notification) -> KeptContent:
-    """Returns as much of a notification as fits ``MAX_CONTENT_BYTES``."""
+    """Returns as much of a notification as fits ``MAX_CONTENT_BYTES``.
+
+    The attachments are dropped first, and then the bodies.
+    """
     if content_bytes(notification) <= MAX_CONTENT_BYTES:
         return KeptContent(notification.to_dict())
     if notification.mime is None:
@@ -180,7 +192,8 @@ def _fitted(notification: Notification) -> KeptContent:
         del values["mime"]
         values |= {name: text for name, text in parts.items() if text}
     size = sum(len(values.get(name, "")) for name in ("body", "html")) + notification.data_size
-    # Without files, only the encoding of a finished email's text can have been too large.
+    # Dropping the files may be enough. If there are none, drop the bodies even if they seem to fit:
+    # a ready-made MIME email can be too large only because of how its text is encoded.
     if size <= MAX_CONTENT_BYTES and files:
         return KeptContent(values, ["attachments"], files)
     values = {name: value for name, value in values.items() if name not in _BODIES}

@@ -1,4 +1,11 @@
-"""The pipeline's work for an email with ``cc`` or ``bcc``, of which nobody gets two."""
+"""Handles an email's ``cc`` and ``bcc`` addresses (its copies), so that none gets the email twice.
+
+Before the send, the delivery pipeline uses this module to remove duplicate addresses, and those
+that are suppressed (blocked), erased or not on the site's allowlist. After the send, it finds the
+copies that still need the email: those that the mail server has deferred, or all of them if only
+the main recipient's address has failed. Each of these gets a separate email, because retrying the
+original would reach the others again.
+"""
 
 from dataclasses import replace
 from datetime import datetime
@@ -15,14 +22,16 @@ from notify.formats.recipients.identity import hash_recipient
 from notify.stores.directory.suppressions import RecipientStatus, SuppressionList
 from notify.stores.ledger import BATCH
 
-# A separate copy stays in its batch, so that cancelling the batch stops it.
+# The labels that a separate email does not inherit. It keeps those of its batch, so that cancelling
+# the batch stops it too.
 _DROPPED_LABELS: Final = {*labels_with(LabelRule.NOT_RESENT)} - {BATCH, IN_BATCH}
 
 
 class Copies:
-    """The copies of one email during one delivery.
+    """The ``cc`` and ``bcc`` addresses of one email during one delivery.
 
-    Execute ``lookups`` first. They share the round trip of the claim.
+    Execute ``lookups``, the Redis commands that read each address's status, before calling any
+    method. The pipeline sends them in the round trip in which it claims the email.
     """
 
     def __init__(
@@ -48,9 +57,9 @@ class Copies:
         return self._notification.evolve(**fields)
 
     def conclude(self, outcome: Outcome) -> Outcome:
-        """Returns the outcome with the omitted copies.
+        """Returns the send's outcome, with the copies that were left out added to it.
 
-        A failure suppresses the recipient only if it cannot be about a copy.
+        A failure that could concern a copy's address does not suppress the main recipient.
         """
         suppressed = [
             LeftOut(address=mailbox.address, reason=reason)
@@ -66,10 +75,10 @@ class Copies:
         return replace(outcome, left_out=(*suppressed, *outcome.left_out))
 
     def separate(self, outcome: Outcome, now: datetime) -> list[Notification]:
-        """Returns an email for each copy that the outcome leaves unsent.
+        """Returns a separate email for each copy that the outcome leaves unsent.
 
-        Those are the copies that the server has deferred, or all of them if only the recipient's
-        address has ended the email. Each is then judged like any other email.
+        These are the copies that the server has deferred, or all copies if the email has failed
+        only because of the main recipient's address. Each new email is then checked like any other.
         """
         channel = self._notification.channel
         if isinstance(outcome, Accepted):

@@ -1,4 +1,10 @@
-"""``QueuePipelines``: which pipeline processes which kind of notification."""
+"""Chooses the pipeline that processes a notification, by the notification's kind.
+
+A pipeline is the code that takes a queued notification to its outcome. Most queues have only one. A
+webhook queue can have two more: one for events, which an application addresses to a tenant (a
+customer organization), and one for the deliveries of those events to each of the tenant's webhook
+endpoints. The worker asks ``QueuePipelines`` for each message that it receives.
+"""
 
 from dataclasses import dataclass
 from typing import assert_never
@@ -11,7 +17,8 @@ from notify.delivery.claiming import BasePipeline
 class QueuePipelines:
     """The pipelines of one queue, which share its providers.
 
-    ``main`` is the channel's own. It also archives whatever does not belong on the queue.
+    ``main`` is the channel's ordinary pipeline. It also gets the notifications that do not belong
+    on this queue, and turns them into dead letters.
     """
 
     main: BasePipeline
@@ -42,5 +49,5 @@ class QueuePipelines:
                 assert_never(kind)
 
     def held(self) -> int:
-        """How many messages are held because their next step cannot be made durable."""
+        """How many messages are stuck in the worker, retrying a write to Redis or RabbitMQ."""
         return sum(len(each.writes.pending) for each in self.all)

@@ -1,4 +1,10 @@
-"""Repeats a delivery's writes to Redis and RabbitMQ until they succeed."""
+"""Retries a worker's writes to Redis and RabbitMQ until they succeed.
+
+A worker may acknowledge a message only once its outcome or its retry is safely stored. If a server
+is down at that point, giving the message back could cause a second send. So the worker keeps the
+message and retries the write with backoff, for up to 20 minutes, or a few seconds if it is
+stopping. Only then does the message go back to its queue.
+"""
 
 import logging
 import time
@@ -32,13 +38,14 @@ class DurableWrites:
     def __init__(self, pause: Callable[[float], bool]) -> None:
         self._pause = pause
         self.pending: set[int] = set()
-        """The deliveries that keep a message because its next step cannot be made durable."""
+        """The ids of the callers (greenlets or threads) that are retrying a write now."""
 
     def until_durable(self, write: Callable[[], _T]) -> _T:
         """Retries a write to Redis or RabbitMQ with backoff. Raises ``Requeue`` on giving up."""
         began = time.monotonic()
         try:
-            return write()  # Tenacity's bookkeeping would slow down every delivery.
+            # The first try bypasses Tenacity, whose bookkeeping would slow down every delivery.
+            return write()
         except _NOT_DURABLE as error:
             return self._retry_write(write, error, give_up=began + _DURABLE_TIMEOUT)
 
@@ -47,7 +54,8 @@ class DurableWrites:
             nonlocal give_up
             if self._pause(seconds):
                 give_up = min(give_up, time.monotonic() + _DURABLE_TIMEOUT_WHEN_STOPPING)
-                in_thread(time.sleep, min(seconds, 1.0))  # ``self._pause`` no longer waits
+                # Sleep here, because ``self._pause`` returns at once when the worker is stopping.
+                in_thread(time.sleep, min(seconds, 1.0))
 
         def report(state: RetryCallState) -> None:
             error = state.outcome and state.outcome.exception()

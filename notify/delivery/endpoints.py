@@ -1,7 +1,10 @@
-"""The pipeline of deliveries, which take a tenant's event to one of its endpoints.
+"""Sends a tenant's event to one of the tenant's webhook endpoints.
 
-A delivery takes the path of any webhook. Its endpoint is read with each claim, so a retry follows a
-new URL or secret, and ends after a deletion.
+A tenant (a customer organization) registers endpoints, and each of its events becomes one
+*delivery* for each endpoint. A worker sends a delivery like any other webhook, except that the
+queued message has only a placeholder for the URL. The endpoint's encrypted URL and secret are read
+from Redis for each attempt. So a retry uses a new URL or secret, and stops if the endpoint was
+deleted. A probe is a delivery that tests a disabled endpoint, and is never retried.
 """
 
 import hashlib
@@ -85,7 +88,8 @@ class DeliveryPipeline(Pipeline):
     ) -> Reservation | PermanentFailure | Postponed:
         """Reserves a provider, and tries again if that fails and the endpoint's URL has changed.
 
-        A pause of an endpoint's former URL must neither delay nor end a delivery.
+        The cached URL may be out of date, and a pause of that former URL must neither delay nor end
+        the delivery.
         """
         delivery = envelope.notification
         known = self._receivers.get(delivery.recipient)
@@ -115,7 +119,8 @@ class DeliveryPipeline(Pipeline):
     ) -> Sequence[dict[str, Any]]:
         """Records the outcome, after storing a copy of any retry in Redis.
 
-        The copy comes first, so that anyone who sees the delivery waiting can send it early.
+        The copy lets a request for a resend bring the retry forward. It is stored first, so that it
+        exists whenever the delivery is shown as waiting.
         """
         if step and step.do == "delay":
             with suppress(LedgerUnavailable):
@@ -123,9 +128,10 @@ class DeliveryPipeline(Pipeline):
         return super()._record(envelope, claim, attempt, step, notes)
 
     def receiver_of(self, notification: Notification) -> str | None:
-        """Returns the name under which limits and holds apply to the delivery's endpoint.
+        """Returns the name under which concurrency limits and pauses apply to the endpoint.
 
-        An endpoint shares the limits of its host, and has holds of its own. So do its probes.
+        An endpoint shares the limits of its host, but is paused by itself. Its probes get a name of
+        their own, so that a pause of the endpoint does not hold them up.
         """
         receiver = self._receiver(notification)
         return f"{receiver}/probe" if receiver and is_probe(notification) else receiver
@@ -137,13 +143,14 @@ class DeliveryPipeline(Pipeline):
             return None
         try:
             return self._remember(notification.recipient, self._open(endpoint.sealed))
-        except ConfigError:  # the claim reports this
+        # ``_bind`` reports this error after the claim.
+        except ConfigError:
             return None
 
     def _remember(self, address: str, credentials: Credentials) -> str:
-        """Builds and caches an endpoint's name for limits and holds.
+        """Builds and caches an endpoint's name for limits and pauses.
 
-        Logs show the name, so it has only a hash of the host.
+        The name appears in logs, so it has only hashes of the host and the URL.
         """
         server, url = (_short_hash(each) for each in (server_of(credentials.url), credentials.url))
         receiver = f"{address.replace(ENDPOINT_HOST, f'{server}.{ENDPOINT_HOST}')}/{url}"
@@ -155,7 +162,7 @@ class DeliveryPipeline(Pipeline):
     def report_suppression(
         self, notification: Notification, suppression: Suppression | None
     ) -> None:
-        """Tells the application that an endpoint was disabled; without a callback, the operator."""
+        """Reports a disabled endpoint to the application's callback, or else to the operators."""
         if not notification.callback:
             super().report_suppression(notification, suppression)
         elif suppression and suppression.unreported:
@@ -167,7 +174,8 @@ class DeliveryPipeline(Pipeline):
     def _publish(self, callback: Notification) -> None:
         """Publishes the callback about a disabled endpoint, or raises ``Unavailable`` for a retry.
 
-        No later notification goes to a disabled endpoint, so none would try this again.
+        The caller must retry, because no later notification goes to a disabled endpoint and could
+        report it instead.
         """
         if not self.steps.try_report(callback):
             raise Unavailable("the callback about a disabled endpoint was not published")

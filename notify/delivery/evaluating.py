@@ -1,4 +1,11 @@
-"""The base of the pipelines for runs and events, which publish notifications and send none."""
+"""The base class of the pipelines that turn a notification into other notifications.
+
+Some queued notifications, called parents, go to no provider. A run (one workflow sent to one
+person) publishes messages, a broadcast publishes runs, and a tenant's event publishes a webhook for
+each endpoint. Handling a parent is called evaluating it. ``runs`` and ``events`` do that. This
+class has what they share: scheduling a parent's next evaluation, recording its end, and
+republishing children that RabbitMQ has lost when the application submits the parent again.
+"""
 
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
@@ -36,12 +43,16 @@ class EvaluatingPipeline(BasePipeline):
         return super()._without_sending(envelope, claim)
 
     def complete(self, repeat: Envelope) -> None:
-        """Publishes a parent's lost children. If it never had any, that costs one read."""
+        """Republishes the lost children of a parent that has been submitted again.
+
+        If Redis knows of no loss among them, this costs one read.
+        """
         if (self.now() - repeat.first_queued).total_seconds() > self.terms.retention:
             return
         if not self.until_durable(partial(self.ledger.incomplete, [repeat.notification.id])):
             return
-        if self.ledger.restore.waiting:  # Redis may lack their people, for now
+        # Redis is being restored, and may lack the children's recipients until then.
+        if self.ledger.restore.waiting:
             self.postpone(repeat, Postponed(HOLD_DELAY, Handled.ON_HOLD, is_known=True))
         elif not self.until_durable(partial(self._publish_lost, repeat)):
             self.postpone(
@@ -51,7 +62,8 @@ class EvaluatingPipeline(BasePipeline):
     def _publish_lost(self, repeat: Envelope) -> bool:
         """Publishes a parent's lost children again.
 
-        Returns False if a shard is down, for which the worker must not wait.
+        Returns False if a Redis shard is down. The caller then postpones the message, so that the
+        worker does not wait for the shard.
         """
         try:
             copies, now = self.lost_children(repeat), self.now()
@@ -78,6 +90,7 @@ class EvaluatingPipeline(BasePipeline):
     def next_step(
         self, envelope: Envelope, outcome: Continuing | Waiting | PermanentFailure
     ) -> NextStep:
+        """Returns what follows an evaluation: a dead letter, or a delay that uses up no retry."""
         if isinstance(outcome, PermanentFailure):
             return NextStep(do="dead", reason=outcome.reason, detail=outcome.detail)
         if isinstance(outcome, Continuing):
@@ -97,7 +110,10 @@ class EvaluatingPipeline(BasePipeline):
         *,
         has_fallback: bool = False,
     ) -> Handled:
-        """Records that the run has ended, and deletes its steps."""
+        """Records that the parent has ended, and deletes its stored workflow steps.
+
+        ``messages`` are the ids of its children.
+        """
         id = envelope.notification.id
         state = State.SKIPPED if isinstance(outcome, Skipped) else State.ROUTED
         write = partial(self.ledger.record_closed, id, claim, state=state, history=history)
@@ -113,6 +129,7 @@ class EvaluatingPipeline(BasePipeline):
         if isinstance(outcome, Skipped):
             self.log_step("closed", envelope, outcome=state, reason=outcome.reason)
         else:
-            # Alerts compare a channel's dead letters and heartbeats with what it has "delivered".
+            # Count this as "delivered", because alerts compare a channel's dead letters and
+            # heartbeats with that metric.
             self.log_step("delivered", envelope, outcome=state)
         return Handled(state)

@@ -1,9 +1,13 @@
-"""Fans a tenant's event out to its endpoints.
+"""Turns a tenant's event into one webhook for each of the tenant's endpoints.
 
-An event follows a broadcast's rules for ids, cancellations and replays. Its endpoints fit on one
-page, so it needs neither a cursor nor stored progress: after a crash it publishes every delivery
-again, and the ledger drops the duplicates. A disabled endpoint gets a dead letter in place of its
-delivery, which a resend replays.
+An application sends an event to a tenant (a customer organization), which has registered webhook
+endpoints for some types of event. A worker handles the event here, and publishes a *delivery* for
+each endpoint that wants it. The module ``endpoints`` then sends these. For a disabled endpoint, the
+delivery goes straight to the dead letters, from where it can be resent later.
+
+Ids, cancellations and replays work as for a broadcast. But a tenant has few endpoints, so no
+progress is stored: after a crash every delivery is published again with the same id, and workers
+drop the duplicates.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -82,7 +86,8 @@ class EventPipeline(EvaluatingPipeline):
 
     def lost_children(self, repeat: Envelope) -> list[Copy]:
         event = repeat.notification
-        if not (ids := self.ledger.run_messages(event.id)):  # a restored record names none
+        # An event that was restored from the SQL archive does not list its deliveries.
+        if not (ids := self.ledger.run_messages(event.id)):
             endpoints = self.stores.endpoints.of_tenant_command(event.tenant or "")
             self.stores.redis.execute(endpoints)
             ids = [delivery_id(event.id, each.id) for each in endpoints.reply]
@@ -120,7 +125,8 @@ class EventPipeline(EvaluatingPipeline):
     ) -> None:
         """Publishes a dead letter in place of the delivery to each disabled endpoint.
 
-        Safe to repeat. The ledger gets each id, so that nothing takes it before a resend.
+        Safe to repeat. Each id is also recorded in Redis, so that no other notification can take it
+        before a resend.
         """
         event, letters, recorded = envelope.notification, [], []
         for id, suppression in disabled.items():
@@ -140,7 +146,10 @@ class EventPipeline(EvaluatingPipeline):
     def _wanted(
         self, event: Notification, endpoints: Sequence[StoredEndpoint]
     ) -> dict[str, Suppression | None]:
-        """Maps the id of each subscribed endpoint to the suppression that disables it, or None."""
+        """Maps the id of each subscribed endpoint to the suppression that disables it, or to None.
+
+        An endpoint that has been disabled for longer than ``MISSED_WINDOW`` is left out.
+        """
         matching = [
             each
             for each in endpoints

@@ -1,4 +1,10 @@
-"""Finds out whether a run's fallback is still needed when its turn comes."""
+"""Checks, just before sending, whether a workflow's fallback message is still needed.
+
+A run (one workflow sent to one person) falls back to its next step, such as an SMS after a push, if
+the earlier message is not delivered or read in time. The fallback may then wait in a queue or for a
+retry, and the earlier message may reach the person meanwhile. The worker calls this module to skip
+the fallback in that case.
+"""
 
 from notify.core.family import message_channel
 from notify.core.labels import InternalLabels
@@ -10,10 +16,11 @@ from notify.stores.ledger.runs import Runs
 
 
 def needless_fallback(envelope: Envelope, runs: Runs) -> Skipped | None:
-    """Returns how a message ends if an earlier step of its run has reached the person.
+    """Returns ``Skipped`` if an earlier step of the message's run has reached the person, or None.
 
-    Only a fallback costs a read. If that fails, the message is sent. So are a replay, and a message
-    that a provider may have accepted, whose status must not say that it was skipped.
+    Redis is read only for a fallback, and if that read fails, the message is sent. A message that
+    an operator has replayed is never skipped. Nor is one that a provider may already have accepted,
+    because the status "skipped" could then be false.
     """
     labels = envelope.notification.labels
     if envelope.is_replay or envelope.provider or envelope.redelivered:

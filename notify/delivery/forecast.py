@@ -1,6 +1,9 @@
-"""Asks ``verdict`` what a worker would decide about a recipient now, before anything is queued.
+"""Predicts whether a worker would send a notification, before it is queued.
 
-Replays and resends share this. The worker judges again when it sends.
+When an operator replays a failed notification or resends a sent one, the recipient may have opted
+out, been blocked or been erased since. This module reads the recipient's current data and runs the
+worker's own checks (``verdict.judge``), so that the operator is told at once. It is only a
+forecast: the worker checks again when it sends.
 """
 
 from collections.abc import Sequence
@@ -28,7 +31,7 @@ NOT_STORED: Final = "its address is not one that the person has now"
 
 
 class Forecast(NamedTuple):
-    """Either why a worker would stop a notification, or what to know before sending it."""
+    """The reason why a worker would stop a notification, or else any warnings about sending it."""
 
     reason: str = ""
     """The ``Reason`` with which it would end unsent."""
@@ -37,15 +40,16 @@ class Forecast(NamedTuple):
 
     @property
     def remarks(self) -> tuple[str, ...]:
-        """The forecast as clauses for people."""
+        """The forecast as phrases to show to the user."""
         stopped = f"it would be stopped as {self.reason}: {self.detail}"
         return (stopped,) if self.reason else self.warnings
 
 
 def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[Forecast]:
-    """Judges each one's recipient, in one round trip. Raises ``LedgerUnavailable``.
+    """Returns a forecast for each notification, in one round trip. Raises ``LedgerUnavailable``.
 
-    A parent has an empty forecast, because its addresses are chosen when it is routed.
+    Only ordinary messages are checked. A workflow or a broadcast gets an empty forecast, because
+    its addresses are chosen later.
     """
     judged = {
         index: (
@@ -60,7 +64,7 @@ def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[For
     if not judged:
         return found
     commands = [each for _, own, reads in judged.values() for each in (own, *reads.commands)]
-    # A restore may bring back what is missing, and a worker waits for that.
+    # If Redis is being restored, missing data may come back, and a worker would wait for it.
     now, restoring = site_now(), stores.ledger.restore.check(*commands)
     retentions, allowlist = stores.settings.retentions(), stores.settings.allowlist.in_force
     for index, (notification, status, reads) in judged.items():
@@ -82,9 +86,9 @@ def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[For
 
 
 def run_forecast(run: Notification, stores: Stores) -> Forecast:
-    """Asks the router whether a run would find a usable address. Raises ``LedgerUnavailable``.
+    """Returns whether a run (one workflow for one person) would find a usable address.
 
-    That takes several round trips, so it is for single runs.
+    This takes several round trips, so use it only for single runs. Raises ``LedgerUnavailable``.
     """
     try:
         failure = Router(stores.settings, stores, for_preview=True).foresee_failure(run)
@@ -104,7 +108,10 @@ def _forecast(facts: ClaimFacts) -> Forecast:
 
 
 def _is_not_stored(facts: ClaimFacts) -> bool:
-    """Whether a stored person lacks the address from a run's ``to``, which no worker checks."""
+    """Whether the message goes to an address that the stored person does not have.
+
+    This concerns only an address that was given in the request's ``to``, which no worker checks.
+    """
     message, person = facts.envelope.notification, facts.person
     channel = message.channel
     if not (person and person.stored) or recipient_kind(channel) is PERSON_ID:

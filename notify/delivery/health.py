@@ -1,8 +1,14 @@
-"""The health of a channel's providers: their modes, circuit breakers, streaks and daily caps.
+"""Tracks which of a channel's providers work, and shares that among workers through Redis.
 
-The queues of a channel share one ``ProviderHealth``. It counts outcomes and exchanges them with the
-other workers once a second, so that choosing a provider without limits needs no round trip to
-Redis.
+Four things can take a provider out of use or lower its rank. Its *mode* is what an operator has
+set, such as disabled. Its *circuit breaker* opens when too many sends fail; when half open, it lets
+one trial send through, which needs a permit. A *streak* is a series of failures without a success,
+for the whole provider or for one route (a sender and a destination country or domain). Its *daily
+cap* limits how much it sends in a day.
+
+The queues of a channel share one ``ProviderHealth``. It collects the outcomes of sends in samples,
+and once a second reports them to Redis and reads back the resulting states. So choosing a provider
+without rate limits needs no round trip to Redis.
 """
 
 import logging
@@ -35,7 +41,8 @@ from notify.stores.limits.values import SendResult
 
 log = logging.getLogger(__name__)
 
-# So many failures are reported at once, because every further second would bring more.
+# After this many failures the report is sent at once, because every second's delay would bring
+# more.
 _MANY_FAILURES: Final = 5
 # How long to wait before asking again for a trial permit that another worker has.
 _PERMIT_RETRY: Final = 1.0
@@ -59,18 +66,24 @@ def keeps_consuming(statuses: Sequence[ProviderStatus]) -> bool:
 
 
 def _breaker_of(provider: AnyProvider) -> BreakerSettings:
-    """A provider with tenants' accounts has no breaker, because each account has one."""
+    """Returns the provider's breaker settings.
+
+    The breaker is disabled if tenants bring their own accounts, because each account has its own.
+    """
     if provider.has_accounts:
         return provider.breaker.model_copy(update={"enabled": False})
     return provider.breaker
 
 
 def breaker_result(outcome: Outcome, first_attempt: bool) -> SendResult:
-    """Returns what an outcome says to the provider's breaker.
+    """Returns how an outcome counts for the provider's circuit breaker.
 
-    A rate limit is no outage: a campaign can cause it, and the slow-down protects the provider.
-    A limit on connections or logins remains an outage. An error that a message can provoke counts
-    like a refusal if that message has failed before.
+    "ok" means that the provider works, even if this message has failed. "failed" is an outage,
+    "refused" a refusal of the site's vendor account, and "error" an error that the message itself
+    may have caused. Such an error counts as "refused" if the message has failed before.
+
+    A rate limit is no outage, because a campaign can cause it, and slowing down deals with it. A
+    limit on connections or logins does count as an outage.
     """
     if isinstance(outcome, Accepted) or outcome.fault is FaultScope.MESSAGE:
         return "ok"
@@ -82,7 +95,7 @@ def breaker_result(outcome: Outcome, first_attempt: bool) -> SendResult:
 
 
 def _strikes_any_route(failure: DeliveryFailure, evidence: FailureKind) -> bool:
-    """Whether a success on any route ends this failure's streak."""
+    """Whether the failure counts for the whole provider, so that a success on any route ends it."""
     is_general = (
         evidence in (FailureKind.OUTAGE, FailureKind.LIMITED) and not failure.may_be_provoked
     )
@@ -124,7 +137,7 @@ class ProviderHealth:
         self._probes = Probes(channel, limits, lambda: self._clock())
 
     def adopt(self, providers: Sequence[AnyProvider]) -> None:
-        """Takes new settings, or a new order, for the same providers and perhaps more."""
+        """Applies reloaded settings. Providers may be added or reordered, but not removed."""
         added = {provider.name for provider in providers} - self._providers.keys()
         with self._reporting, self._samples_lock:
             self._states = self._states | {name: ProviderState() for name in added}
@@ -142,7 +155,10 @@ class ProviderHealth:
 
     @contextmanager
     def reporting(self) -> Iterator[Report]:
-        """Takes the samples for one report, and puts them back if Redis is unavailable."""
+        """Yields the samples and breaker settings for one report to Redis.
+
+        The samples are put back if the block raises ``LedgerUnavailable``.
+        """
         with self._reporting:
             with self._samples_lock:
                 samples = {name: each for name, each in self._samples.items() if each != Sample()}
@@ -159,7 +175,7 @@ class ProviderHealth:
         """Adopts the result of a report, and logs the changes. Call it within ``reporting``."""
         for name, state in states.items():
             before = self._states[name]
-            # The trials of a provider that stays down are no change.
+            # Treat open and half open alike, so that a failed trial is not logged as a change.
             down = state.breaker != "closed"
             if (before.breaker != "closed", before.mode) != (down, state.mode):
                 log.log(
@@ -178,11 +194,12 @@ class ProviderHealth:
         self._derive_statuses()
 
     def record(self, reservation: Reservation, outcome: Outcome, seconds: float) -> None:
-        """Counts a send for the next report. A send through an open breaker is reported at once."""
+        """Counts a send for the next report. A breaker's trial or bypass is reported at once."""
         name, is_sent = reservation.name, isinstance(outcome, Accepted)
         result = breaker_result(outcome, reservation.first_attempt)
         failed, refused = result != "ok", result in ("refused", "error")
-        # A few messages that are refused again and again say nothing about the account.
+        # Retries that are refused again may be at fault themselves, so they do not count for the
+        # breaker.
         is_evidence = reservation.first_attempt or not refused
         with self._samples_lock:
             sample = self._samples[name]
@@ -219,10 +236,11 @@ class ProviderHealth:
         retry_in: float,
         used_up_deadline: bool = False,
     ) -> None:
-        """Adds a failed attempt to the provider's streaks, once its next step is decided.
+        """Adds a failed attempt to the provider's streaks. Call it once the next step is decided.
 
-        A second try adds nothing, because a standby may get only those to dead numbers. Nor does
-        a block, or an attack would move to the standby.
+        A second try (an undelivered message, sent through another provider) does not count, because
+        a standby provider may get nothing else, and these often go to dead numbers. Nor does a
+        message that the provider blocked on purpose, or an attack would be moved to the standby.
         """
         if (route := reservation.route) is None or envelope.is_second_try or failure.is_blocked:
             return
@@ -247,9 +265,10 @@ class ProviderHealth:
     def record_failing_account(
         self, reservation: Reservation, failure: DeliveryFailure, name: str, *, retry_in: float
     ) -> None:
-        """Adds a tenant's failing account to its provider's streak, which any success ends.
+        """Adds the failure of a tenant's own account to the provider's streak.
 
-        The failures with the same ``name`` count as one.
+        Failures with the same ``name`` count as one, and any success at the provider ends the
+        streak.
         """
         assert reservation.route is not None
         now, code = self._limits.instant(), failure.code or failure.reason
@@ -262,15 +281,16 @@ class ProviderHealth:
             self._samples[reservation.name].results.fail(line, of_any_route=True)
 
     def against(self, route: Route) -> Mapping[str, Sequence[Streak]]:
-        """Returns the streaks that speak against a route, for each provider that has any.
+        """Returns the streaks that affect a route, for each provider that has any.
 
-        A provider whose breaker is disabled has none, because its streaks are only reported.
+        A provider whose breaker is disabled is left out, because its streaks are only shown to
+        operators, and move no traffic.
         """
         found = ((name, each.against(route)) for name, each in self._streaks.items())
         return {name: streaks for name, streaks in found if streaks}
 
     def take_probe(self, name: str, streaks: Sequence[Streak], *, urgent: bool) -> bool:
-        """Returns whether the caller may try a failing provider first.
+        """Returns whether the caller may try a failing provider first, to see if it has recovered.
 
         Raises ``LedgerUnavailable``.
         """
@@ -320,10 +340,10 @@ class ProviderHealth:
         }
 
     def bypass_in(self, name: str) -> float | None:
-        """Returns the seconds until an urgent send may pass the breaker, or None in an outage.
+        """Returns the seconds until an urgent send may pass the open breaker, or None for never.
 
-        It asks Redis, because another worker may just have been refused. Raises
-        ``LedgerUnavailable``.
+        Urgent sends may pass a breaker that was opened by refusals, but not by an outage. This asks
+        Redis, because another worker may just have been refused. Raises ``LedgerUnavailable``.
         """
         self.report()
         state = self._states[name]

@@ -1,4 +1,9 @@
-"""The worker's job that exchanges the health of all its channels with Redis, once a second."""
+"""The worker's background job that shares the health of providers with the other workers.
+
+For each channel, a ``ProviderHealth`` counts this worker's successful and failed sends. Once a
+second, this job writes the counts of all channels to Redis together, and reads back the providers'
+states, such as whether a circuit breaker is open.
+"""
 
 import threading
 from collections.abc import Callable
@@ -15,7 +20,7 @@ _EVERY: Final = 1.0
 class HealthReports:
     """Exchanges the provider health of several channels with Redis at once.
 
-    An outage of Redis is not logged here, because the claims log it.
+    An outage of Redis is not logged here, because the deliveries log it.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -31,6 +36,7 @@ class HealthReports:
         self._channels += (health,)
 
     def report_soon(self) -> None:
+        """Makes the job report now, without waiting for the end of the second."""
         self._due.set()
 
     def stop(self) -> None:

@@ -1,4 +1,9 @@
-"""Processes a heartbeat: every step of a delivery except the call to a provider."""
+"""Processes a heartbeat: a synthetic message that tests a queue, a worker and Redis.
+
+A worker takes a heartbeat through the steps of a real delivery, except that it calls no provider.
+It claims (locks) the heartbeat's id in Redis, and records it as sent. Monitoring notices when
+heartbeats stop arriving, even on a site that has no other traffic.
+"""
 
 import secrets
 from dataclasses import replace
@@ -18,21 +23,24 @@ def deliver_heartbeat(
 ) -> Handled:
     """Claims and records a heartbeat, and returns the result.
 
-    A heartbeat that cannot be delivered is dropped: the next comes soon, and silence is the signal.
-    Raises ``PauseQueue``, as a notification would.
+    A heartbeat that cannot be delivered is dropped and not retried, because the next one comes
+    soon, and a missing heartbeat is what raises the alarm. Raises ``PauseQueue`` if Redis is down,
+    as a real notification would.
     """
     notification, providers = envelope.notification, pipeline.providers
     if notification.expired(pipeline.now()):
         return Handled.EXPIRED
     statuses = providers.health.statuses(urgent=notification.priority == "urgent")
     availabilities = {each.availability for each in statuses}
-    # A half-open breaker only waits for a real notification, which a quiet site may not have.
+    # A half-open circuit breaker counts as healthy, because it only waits for a real notification
+    # to test the provider, and a quiet site may have none.
     if availabilities.isdisjoint({Availability.USABLE, Availability.ON_TRIAL}):
         return Handled.DROPPED
     is_usable = Availability.USABLE in availabilities and not on_trial
     terms = replace(pipeline.terms, retention=max(HEARTBEAT_RETENTION, 2 * pipeline.terms.lease))
     try:
-        # A heartbeat that waited for a slot, or took the trial, would delay a real notification.
+        # Reserve only what is free at once. Waiting for a rate limit, or taking a half-open
+        # breaker's one trial, would delay a real notification.
         reserved = providers.reserve_another(notification, ()) if is_usable else None
         try:
             claim = pipeline.ledger.claim(

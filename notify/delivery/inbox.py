@@ -1,7 +1,8 @@
-"""The provider of the channel inbox: it publishes each item for the archiver to store.
+"""The provider of the channel ``inbox``, which delivers notifications to a person's in-app inbox.
 
-Workers do not load SQL, and an outage of the archive must not delay them. An item therefore counts
-as sent once RabbitMQ has confirmed it on the queue ``notify.inbox``.
+The inbox is a table in the SQL database, but workers do not use SQL, and an outage of the database
+must not delay them. So this provider publishes each item to the RabbitMQ queue ``notify.inbox``,
+from which the archiver process stores it. An item counts as sent once RabbitMQ has confirmed it.
 """
 
 from datetime import UTC, datetime

@@ -1,4 +1,9 @@
-"""Keeps the work on a large finished email off the event loop."""
+"""Keeps the processing of large emails off the worker's event loop.
+
+An application can submit a complete MIME message, which may be many megabytes. Parsing or encoding
+it on the event loop would stall every other delivery. The pipeline therefore wraps such work in
+``work_on``, which moves it to a thread if the message is large.
+"""
 
 from collections.abc import Callable
 from typing import Final, TypeVar
@@ -16,5 +21,5 @@ def is_large(notification: Notification) -> bool:
 
 
 def work_on(notification: Notification, work: Callable[[], _T]) -> _T:
-    """Does work that takes time in proportion to the notification's size."""
+    """Returns the result of ``work``, which runs in a thread if the email is large."""
     return in_thread(work) if is_large(notification) else work()

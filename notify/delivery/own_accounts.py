@@ -1,4 +1,10 @@
-"""Decides through which of its tenant's accounts a message goes. Pure."""
+"""Decides which of a tenant's own provider accounts a message must use. No I/O.
+
+A tenant (a customer organization) can have its own account at a provider, with its own credentials
+or sender. A message to which such accounts apply goes only through them, and never through the
+site's. A worker calls ``choose_accounts`` before it reserves a provider, and again just before it
+sends, to notice whether the accounts have changed meanwhile.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -20,16 +26,16 @@ _CHANGED: Final = "an attempt may have sent it, and its tenant's account has cha
 
 @dataclass(kw_only=True, slots=True)
 class OwnAccounts:
-    """The accounts that are a message's only providers, as they were read before reserving."""
+    """The tenant's accounts that are a message's only providers, as read before reserving one."""
 
     stored: Sequence[StoredAccount]
     by_provider: Mapping[str, "OpenAccount"]
     settings: Sequence[AnyProvider]
-    """Their bound settings, in the order of the configuration."""
+    """Each provider's settings with the account's values filled in, in the configured order."""
     health: Mapping[str, AccountHealth]
 
     def status(self, of_provider: ProviderStatus, *, urgent: bool) -> ProviderStatus:
-        """Returns a provider's status with the state of the account's own breaker."""
+        """Returns a provider's status, adjusted for the account's own circuit breaker."""
         health = self.health.get(of_provider.name, HEALTHY)
         if health.trial_in is None or of_provider.availability is not Availability.USABLE:
             return of_provider
@@ -44,7 +50,7 @@ def choose_accounts(
 ) -> Sequence[StoredAccount] | PermanentFailure:
     """Returns which of its tenant's accounts a message must use, or why it cannot be sent.
 
-    Without any account, it uses the providers that have none.
+    An empty list means that no account applies, so the message uses the site's own providers.
     """
     counting = counting_accounts(accounts, providers, envelope.notification)
     known = {each.name for each in providers if each.has_accounts}
@@ -56,9 +62,11 @@ def choose_accounts(
     queued_at = micros(envelope.first_queued)
     if pinned and (live or pinned in known or pinned in accounts):
         same = [each for each in usable if each.provider == pinned]
-        if not envelope.was_attempted:  # a replay has chosen the provider
+        # The provider is pinned because an operator chose it for a replay.
+        if not envelope.was_attempted:
             return same or _unsupported(f"its tenant does not send through {pinned}")
-        # No other account would recognize the repeat.
+        # An earlier attempt may have been sent, and only the same, unchanged account would
+        # recognize the duplicate.
         if same and same[0].values_at <= queued_at:
             return same
         return PermanentFailure(Reason.UNKNOWN_OUTCOME, _CHANGED)

@@ -1,8 +1,10 @@
-"""Checks a run's message against the person's current data, just before the send.
+"""Checks a workflow's message against the person's current data, just before the send. No I/O.
 
-Pure; ``verdict`` orders these checks. The router has read the person before it published the
-message. While the message was queued or waiting for a retry, they may have opted out, been erased,
-lost the address, or gone to bed.
+The person's preferences were already checked when the workflow created the message. But while it
+was queued or waiting for a retry, they may have opted out or lost the address, their quiet hours
+may have begun, or their tenant (customer organization) may have changed its sender. The message's
+labels (``Conditions``) say which of these checks apply. ``verdict`` calls the functions here, and
+decides their order.
 """
 
 from contextlib import suppress
@@ -35,7 +37,10 @@ class QuietWait(NamedTuple):
 def objection(
     message: Notification, person: Person, tenant: Tenant | None, category: Category | None
 ) -> PermanentFailure | None:
-    """Returns why the person's preferences rule the message out, or None."""
+    """Returns why the person's preferences rule the message out, or None.
+
+    It is ruled out if its category, such as "newsletter", is switched off on its channel.
+    """
     name = InternalLabels(message.labels).category or ""
     optional = Conditions.of(message.labels).optional
     choice = effective_choice(category, name, message.channel, person, tenant, optional=optional)
@@ -51,7 +56,8 @@ def objection(
 def with_tenants_sender(envelope: Envelope, tenant: Tenant) -> Envelope:
     """Gives an email the sender that its tenant has now, or returns the same envelope."""
     message = envelope.notification
-    # A provider that may have an earlier attempt recognises only the same email.
+    # Keep the email unchanged if a provider may have accepted an earlier attempt, because that
+    # provider recognizes only an identical duplicate.
     if envelope.provider or not tenant.stored or message.kind is not Kind.MESSAGE:
         return envelope
     names = {*Conditions.of(message.labels).of_tenant}.intersection(SENDER_FIELDS)
@@ -77,7 +83,8 @@ def quiet_wait(message: Notification, person: Person, now: datetime) -> QuietWai
     spans = conditions.quiet if conditions.own_quiet else person.quiet or conditions.quiet
     if conditions.waits and spans:
         name = conditions.zone or person.zone
-        with suppress(ValueError):  # any publisher can write the label
+        # Ignore an invalid zone or period, because any publisher can write the label.
+        with suppress(ValueError):
             tz = zone(name) if name else UTC
             if period := quiet_period(spans, tz, now):
                 return QuietWait(period[1], deferral_text(period[1], tz, now))

@@ -1,4 +1,10 @@
-"""Decides which notification tries a failing provider first, to see whether it has recovered."""
+"""Picks the occasional notification, a probe, that tests whether a failing provider has recovered.
+
+A provider with a streak (a series of failures without a success) is tried last, so it would
+normally get no traffic, and never show a success. Once in each period, one notification across all
+workers therefore tries it first. If the provider is known to accept messages and then lose them,
+the probe itself may be lost, so probes are then rarer, and are never urgent messages.
+"""
 
 import threading
 from collections import Counter
@@ -8,15 +14,15 @@ from typing import Final
 from notify.stores.limits import Limits, ProviderRef
 from notify.stores.limits.streaks import Scope, Streak
 
-# If a probe may be lost, it is at most one of so many notifications.
+# At a provider that loses messages, at most one in this many notifications is a probe.
 _ONE_IN: Final = 20
 _MOST_SCOPES: Final = 1000
 
 
 class Probes:
-    """Gives each failing streak one probe in a period, across all workers. Thread-safe.
+    """Allows one probe per period for each streak, across all workers. Thread-safe.
 
-    If the provider's breaker is half open, that probe is also the breaker's trial.
+    If the provider's circuit breaker is half open, the probe is also the breaker's trial send.
     """
 
     def __init__(self, channel: str, limits: Limits, clock: Callable[[], float]) -> None:
@@ -30,8 +36,8 @@ class Probes:
     def take(self, name: str, streaks: Sequence[Streak], every: float, *, urgent: bool) -> bool:
         """Returns whether the caller's notification is the probe. Raises ``LedgerUnavailable``.
 
-        ``streaks`` are those against its route at the provider ``name``, the widest first.
-        ``every`` is the period, in seconds.
+        ``streaks`` are the streaks of the provider ``name`` that affect this notification's sender
+        and destination, the one with the widest scope first. ``every`` is the period, in seconds.
         """
         may_be_lost = any(each.loses_messages for each in streaks)
         if may_be_lost and urgent:

@@ -1,4 +1,10 @@
-"""``ClaimReads``: the Redis reads that share a claim's round trip, as input for ``verdict``."""
+"""Collects the Redis reads that a worker needs to decide whether a notification may be sent.
+
+Just before sending, a worker claims (locks) the notification's id in Redis. It also needs current
+data, such as the person's preferences and their tenant (customer organization). ``ClaimReads``
+holds these reads as commands that have not been executed yet, so that they can share the claim's
+round trip. Their replies become the input of ``verdict.judge``.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -27,9 +33,12 @@ class ClaimReads:
     endpoint: Command[EndpointTarget | None] | None = None
     history: Command[tuple[dict[str, Any], ...]] | None = None
     category: str | None = None
-    """The name of the message's category."""
+    """The name of the message's preference category, such as "newsletter"."""
     digest: str | None = None
-    """The id of a message's digest, whose items are read in further round trips."""
+    """The id of the digest (several notifications combined) that made the message, if any.
+
+    Its items are read in further round trips.
+    """
     others: Sequence[Command[Any]] = ()
     """Further reads that the attempt needs, but the verdict does not."""
 
@@ -42,7 +51,7 @@ class ClaimReads:
 def message_reads(message: Notification, stores: Stores) -> ClaimReads:
     """Returns the reads for a message's claim.
 
-    There are none unless a run has made the notification, or it has a tenant.
+    There are none unless a workflow has made the message for a person, or it has a tenant.
     """
     labels = InternalLabels(message.labels)
     tenant = stores.tenants.get_command(message.tenant) if message.tenant else None

@@ -1,11 +1,12 @@
 """Limits the sends to receivers: recipients that are servers, such as webhook endpoints.
 
-A failing receiver must not delay the others.
+A slow or failing receiver must not delay the others. So before each send to one, a worker needs two
+things from this module: a permit and a slot.
 
-Pauses are kept in Redis, for all workers: a receiver that asked for a pause, or gave no answer
-several times, gets nothing for a while and is then tried with one notification at a time.
-
-The ``Bulkhead`` is each worker's own, and keeps slow receivers from taking all of its slots.
+The permit comes from Redis, where all workers share the receivers' pauses. A receiver that has
+asked for a pause, or has not responded several times, gets nothing for a while, and is then tried
+with one notification at a time. The slot comes from the worker's own ``Bulkhead``, which keeps slow
+receivers from taking all of its concurrency.
 """
 
 import logging
@@ -27,11 +28,11 @@ log = logging.getLogger(__name__)
 
 
 class Suppressed(Exception):
-    """The recipient is suppressed: nothing was reserved."""
+    """Nothing was reserved, because the recipient is on the suppression list (blocked)."""
 
 
 class ReceiverBusy(Exception):
-    """The receiver gets nothing now; the notification may come back in so many ``seconds``."""
+    """The receiver is paused or has no free slot. The notification may return after ``seconds``."""
 
     def __init__(self, reason: Handled, seconds: float) -> None:
         super().__init__(reason)

@@ -1,4 +1,9 @@
-"""The ways in which a delivery ends: its message is ``Handled``, or goes back to its queue."""
+"""The results with which the delivery pipeline hands a queued message back to the worker.
+
+If the pipeline returns a ``Handled``, the message's outcome or next step is safely stored, and the
+worker acknowledges it to RabbitMQ. If the pipeline raises a ``Requeue``, the worker puts the
+message back into its queue.
+"""
 
 from enum import StrEnum
 
@@ -8,14 +13,14 @@ from notify.core.outcomes import Accepted, Outcome, PermanentFailure, Skipped, U
 class Handled(StrEnum):
     """The result of a delivery. The values appear in logs, metrics and Celery's events."""
 
-    # The outcome of an attempt, or of an evaluation.
+    # The outcome of an attempt to send, or of a pass over a workflow ("routed").
     SENT = "sent"
     TEMPORARY = "temporary"
     PERMANENT = "permanent"
     UNKNOWN = "unknown"
     SKIPPED = "skipped"
     ROUTED = "routed"
-    # A next step that follows no send.
+    # The next step was published without a send: a wait, a dead letter, or a corrected copy.
     WAITING = "waiting"
     DELAY = "delay"
     DEAD = "dead"
@@ -29,9 +34,9 @@ class Handled(StrEnum):
     ON_HOLD = "awaiting consent"  # a public label of the metrics
     SHARD_UNAVAILABLE = "shard unavailable"
     NOT_VERIFIED = "not verified"
-    # A child process has handled the message.
+    # A child process has handled the message, because it may have crashed a worker before.
     ALONE = "alone"
-    # The end of a heartbeat.
+    # How a heartbeat (a synthetic message that tests a queue) has ended.
     SETTLED = "settled"
     EXPIRED = "expired"
     DROPPED = "dropped"
@@ -54,11 +59,11 @@ def result_of(outcome: Outcome) -> Handled:
 
 
 class Requeue(Exception):
-    """The message must go back to its queue, because its next step is not durable."""
+    """The message must go back to its queue, because its outcome or next step is not stored."""
 
 
 class RequeueMarked(Requeue):
-    """The message must go back with the mark of a redelivery: a provider may have been called."""
+    """The message must go back marked as redelivered, because a provider may have been called."""
 
 
 class PauseQueue(Requeue):

@@ -1,7 +1,10 @@
-"""The pipeline of the channel ``person``: each delivery is one evaluation of a run or broadcast.
+"""The pipeline of the channel ``person``, on which workers carry out workflows.
 
-A run is reserved and claimed like any notification. The router then takes the place of a provider.
-A run that has to wait goes to a delay queue, as a retry does, but uses up no retry.
+A notification on this channel is a run (one workflow sent to one person), a digest (several runs
+combined, which are its items), or a broadcast (a run for each of many people). A worker claims
+(locks) its id and checks it like any notification. But instead of a provider it calls the router,
+which evaluates the workflow and publishes the next messages. This module then records the result. A
+run that has to wait goes to a delay queue, as a retry does, but uses up no retry.
 """
 
 import time
@@ -70,13 +73,17 @@ class RunPipeline(EvaluatingPipeline):
             return claimed
         try:
             return self._evaluate_and_record(claimed, reads, is_new)
-        except (Requeue, ClaimEnded) as reason:  # its history may lack a published message
+        # Mark the message as redelivered, because its history may lack a message that was
+        # published.
+        except (Requeue, ClaimEnded) as reason:
             raise RequeueMarked(str(reason)) from reason
 
     def _evaluate_and_record(self, claimed: ClaimedMessage, reads: Reads, is_new: bool) -> Handled:
         envelope, claim, reservation, facts = claimed
         self.release(reservation)
-        if is_new and not claim.attempt == claim.generation == 1:  # a late copy has taken over
+        # The message looked new, but the run has been evaluated before, so read its steps and
+        # history.
+        if is_new and not claim.attempt == claim.generation == 1:
             reads = self.until_durable(partial(self.router.read, envelope.notification))
             facts = replace(facts, person=reads.person, tenant=reads.tenant, history=reads.history)
 
@@ -137,7 +144,10 @@ class RunPipeline(EvaluatingPipeline):
         return super()._without_sending(envelope, claim)
 
     def _name_messages(self, poison: Envelope) -> None:
-        """Adds the messages that a poison run has made to its history, for its result."""
+        """Adds its published messages to the history of a poison run (one that crashes workers).
+
+        The run's result is derived from those messages.
+        """
         run = poison.notification
         if events := self.router.unrecorded_messages(poison, self.router.read(run)):
             self.ledger.add_events(run.id, poison.generation, events)
@@ -163,7 +173,8 @@ class RunPipeline(EvaluatingPipeline):
     def _judge(self, facts: ClaimFacts) -> Verdict:
         """Returns the verdict on a run, after any further checks that a digest needs.
 
-        A cancellation comes too late for an item that cannot leave its digest.
+        A cancellation is ignored if the run is an item that can no longer be taken out of its
+        digest.
         """
         verdict = judge(facts)
         self.count_flood(verdict)
@@ -182,11 +193,16 @@ class RunPipeline(EvaluatingPipeline):
         try:
             return self.router.evaluate(envelope, reads)
         except ShardUnavailable:
-            # Its messages or its digest are on that shard. Holding the run would occupy the worker.
+            # One of the run's messages, or its digest, is on a Redis shard that is down. Wait in a
+            # delay queue, because waiting here would occupy the worker.
             return Waiting(self.now() + _WAIT_FOR_SHARD), ()
 
     def _keep_template(self, envelope: Envelope) -> Envelope:
-        """Stores the workflow's files, which other runs may need even if this one is a copy."""
+        """Stores the template files that came with the run, and returns the envelope without them.
+
+        This happens before the claim, because other runs may need the files even if this one turns
+        out to be a duplicate.
+        """
         version = envelope.notification.template_version or ""
         try:
             self.router.workflows.keep(version, envelope.template_files)
@@ -202,7 +218,10 @@ class RunPipeline(EvaluatingPipeline):
 
 
 def _is_unsent_step(envelope: Envelope, failure: PermanentFailure, reads: Reads) -> bool:
-    """Whether a sequence's step has expired before it could publish anything in its steps."""
+    """Whether the run belongs to a sequence, and has expired before its steps sent anything.
+
+    A sequence is a timed series of runs, such as reminders. Such a run is skipped, and not failed.
+    """
     run = envelope.notification
     if failure.reason != Reason.EXPIRED or not InternalLabels(run.labels).sequence:
         return False
@@ -212,9 +231,9 @@ def _is_unsent_step(envelope: Envelope, failure: PermanentFailure, reads: Reads)
 
 
 def _from_the_start(reopened: Envelope) -> Envelope:
-    """Returns a copy of a reopened broadcast without the cursor.
+    """Returns a copy of a replayed or resubmitted broadcast, without its position in the audience.
 
-    The copy restores the lost runs of the pages before that cursor.
+    The copy is used to rebuild the lost runs of the people before that position.
     """
     broadcast = reopened.notification
     first = broadcast.evolve(via=replace(broadcast.origin, progress=None).to_dict())

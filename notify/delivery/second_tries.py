@@ -1,6 +1,10 @@
-"""A worker's decisions about second tries: which messages get one, who may send it, and its end.
+"""A worker's rules for second tries: resending an undelivered SMS or WhatsApp message elsewhere.
 
-``core.lifecycle.second_tries`` explains the mechanism.
+A provider may accept a message and later report it as undelivered. If the channel's
+``[second_try]`` settings allow it, the worker stores a copy of each accepted message for a short
+time, and the archiver process queues that copy when such a report arrives. The delivery pipeline
+asks this module which messages get a copy, which providers may send it, and how a second try ends
+that could not be sent. ``core.lifecycle.second_tries`` has the shared rules.
 """
 
 from collections.abc import Callable, Collection
@@ -40,7 +44,10 @@ class SecondTryRule:
         clock: Callable[[], datetime],
         accounts: OwnAccounts | None = None,
     ) -> SecondTry | None:
-        """Returns what to send if this provider reports the message as undelivered."""
+        """Returns the copy to store, which is sent if this provider reports a failed delivery.
+
+        Returns None if no second try is possible.
+        """
         if not (self.is_possible(envelope) and self._providers.reports_on(provider)):
             return None
         second = second_envelope(envelope, provider)
@@ -59,6 +66,7 @@ class SecondTryRule:
         return {envelope.undelivered_by, *self._guessing(envelope.notification)}
 
     def _guessing(self, message: Notification) -> list[str]:
+        """Returns the providers that would have to guess the name of the vendor's template."""
         if message.provider_template is None:
             return []
         return [each.name for each in self._configured if lacks_template_entry(each, message)]
@@ -73,6 +81,9 @@ def ends_second_try_unsent(envelope: Envelope, last: Outcome, step: NextStep) ->
 
 
 def leaves_first_try(envelope: Envelope, last: Outcome) -> bool:
-    """Whether a second try's last outcome leaves the status of the first. An erasure does not."""
+    """Whether the message keeps the status of its first try, because the second was not sent.
+
+    If the recipient's data was erased, it does not.
+    """
     is_unsent = not isinstance(last, Accepted) and last.reason != Reason.ERASED
     return envelope.is_second_try and is_unsent

@@ -1,7 +1,11 @@
-"""Publishes the retry or the dead letter that follows an attempt.
+"""Publishes what follows an attempt to send: a retry, or a dead letter for a message that failed.
 
-The ledger has the next step before it is published, and is told afterwards. If a worker dies in
-between, the worker that gets the message next finds the step in the ledger and publishes it again.
+A retry goes to one of RabbitMQ's delay queues, and a dead letter to the queue from which it is
+archived. The worker first writes this next step to the ledger (the state of each id in Redis), then
+publishes it here, and then marks it as published. If the worker dies in between, the worker that
+gets the message next finds the step in the ledger, and publishes it again.
+
+The module also records in Redis where postponed messages wait, and publishes Notify's own reports.
 """
 
 import logging
@@ -39,7 +43,7 @@ def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
     """Returns the envelope of the next attempt, which ``step`` puts into a delay queue.
 
     A ``redelivered`` envelope may already have been sent by a worker that died. Once the ledger has
-    recorded an attempt, or the evaluation of a run, that doubt is settled, and the flag is cleared.
+    recorded an attempt, or a pass over a workflow, that doubt is settled, and the flag is cleared.
     A message that was only put off, such as for quiet hours, keeps the flag.
     """
     was_put_off = step.held > envelope.deferred or not step.seconds
@@ -82,8 +86,7 @@ class StepPublisher:
         step: NextStep,
         attempts: Sequence[dict[str, Any]] | None = None,
     ) -> None:
-        """Publishes the next step of this attempt, waits for the confirm, and marks it as
-        published.
+        """Publishes an attempt's next step, waits for RabbitMQ's confirm, and tells the ledger.
 
         ``attempts`` is the history for a dead letter; by default it is read from the ledger.
         """
@@ -93,7 +96,10 @@ class StepPublisher:
         else:
             if attempts is None:
                 attempts = self._until_durable(lambda: self._ledger.attempts(id))
-            if attempts and attempts[-1].get("code") == FLOOD:  # it must stay fit for a replay
+            # The limit for one recipient has stopped this message, so its workflow will not fall
+            # back. Give it the workflow's expiry instead of its step's, so that it can still be
+            # replayed.
+            if attempts and attempts[-1].get("code") == FLOOD:
                 capped = envelope.notification
                 capped = capped.evolve(**without_fallback(capped.labels))
                 envelope = envelope.evolve(notification=capped)
@@ -124,7 +130,7 @@ class StepPublisher:
         return True
 
     def record_postponed(self, envelope: Envelope, seconds: int) -> None:
-        """Records where an unclaimed message waits, so that it is not listed as possibly lost."""
+        """Records that this queue has postponed messages, so that they are not listed as lost."""
         queues = work_queue(*envelope.queue), delay_queue(envelope.notification.priority, seconds)
         if (now := time.monotonic()) >= self._next_notes.get(queues, 0.0):
             self._next_notes[queues] = now + _RECORD_EVERY
@@ -132,9 +138,10 @@ class StepPublisher:
                 self._ledger.record_postponed(*queues, seconds)
 
     def record_wait(self, envelope: Envelope, seconds: int = 0) -> None:
-        """Lets a search find a message that waits before its first attempt. Never raises.
+        """Records a message that waits before its first attempt, so that a search can find it.
 
-        While a queue has no room for more notes, Redis is asked only every few seconds.
+        Redis keeps a limited number of these notes for each queue. While they are all taken, it is
+        asked only every few seconds. Never raises.
         """
         has_record = envelope.attempt > 1 or envelope.generation > 1
         if has_record or envelope.kind not in (Kind.PLAIN, Kind.MESSAGE):
@@ -149,7 +156,8 @@ class StepPublisher:
     ) -> None:
         """Publishes the envelope as a dead letter, and waits for the confirm.
 
-        The reason may be one that a later release has recorded in the ledger.
+        ``reason`` is a plain string, because it may come from a ledger entry that a newer release
+        of Notify has written.
         """
         now = self._now()
         letter = deadletter.from_envelope(envelope, reason, detail, attempts, now)
@@ -157,7 +165,7 @@ class StepPublisher:
         self._until_durable(lambda: self._publisher.publish(DEAD, message))
 
     def try_report(self, report: Notification) -> bool:
-        """Publishes a notification for the operators once. Returns whether it was confirmed."""
+        """Tries once to publish one of Notify's own reports. Returns whether it was confirmed."""
         now = self._now()
         message = encode(Envelope(notification=report, first_queued=now), now=now)
         try:

@@ -1,4 +1,9 @@
-"""The span of one attempt to send a notification, or of one evaluation of a run."""
+"""Creates the tracing span for one attempt to send a notification, or one pass over a workflow.
+
+If tracing is enabled, the delivery pipelines call ``begin_attempt`` and ``end_attempt`` around each
+attempt. The span continues the trace that came with the queued message, and its attributes name the
+provider and the outcome.
+"""
 
 from typing import TYPE_CHECKING
 
@@ -10,9 +15,9 @@ if TYPE_CHECKING:
 
 
 def begin_attempt(source: "SpanSource", verb: str, envelope: Envelope) -> "OpenSpan":
-    """Begins the span, and makes it the parent of the attempt's request or messages.
+    """Begins the span, and makes it the parent of whatever the attempt sends or publishes.
 
-    The envelope keeps its own trace, so a retry is a sibling of the attempt before it.
+    The envelope keeps its original trace context, so the span of a retry is a sibling of this one.
     """
     notification = envelope.notification
     span = source.begin(f"{verb} {notification.channel}", "consumer", envelope.trace)
@@ -26,6 +31,7 @@ def end_attempt(
     provider: str,
     outcome: Accepted | DeliveryFailure | Routed | Waiting,
 ) -> None:
+    """Ends the span with the attempt's outcome. A skipped notification is not an error."""
     failure = outcome if isinstance(outcome, DeliveryFailure) else None
     success = "sent" if isinstance(outcome, Accepted) else type(outcome).__name__.lower()
     reason = str(failure.reason) if failure else ""

@@ -1,8 +1,15 @@
-"""Decides whether a claimed notification may be sent now. Pure.
+"""Decides whether a notification may be sent now, must wait, or must end unsent. No I/O.
 
-``judge`` has every check of every kind, in their order. Erasure comes before any other reason to
-end, so that no dead letter keeps the content of an erased person. A placeholder recipient is
-nobody, and cannot be erased. Age comes last, because what Redis still knows is more precise.
+Much can change while a notification is queued: it can be cancelled or expire, and its recipient can
+opt out, be suppressed (blocked) or have their data erased. So just before sending, a worker claims
+(locks) the id in Redis, reads the current data into ``ClaimFacts``, and calls ``judge``. The checks
+depend on the notification's kind, such as a plain message, a run (one workflow sent to one person),
+a message that a run has made, or a tenant's event.
+
+Erasure is checked before any other reason to end, so that no dead letter keeps the content of an
+erased person. It is not checked for kinds whose recipient is only a placeholder, such as a
+broadcast. Last comes the check whether the notification is so old that Redis may have forgotten a
+reason to stop it, because any reason that Redis still knows is more precise.
 """
 
 from collections.abc import Mapping, Sequence
@@ -61,14 +68,13 @@ class ClaimFacts:
     retentions: Retentions
     recipient: RecipientStatus
     unreserved: PermanentFailure | None = None
-    """Why no provider was reserved, or the reserved one must not get a second try."""
+    """Why no provider was reserved, or why an undelivered message must not be sent again."""
     allowed: bool = True
     """Whether the address is on the site's allowlist; True if the site has none."""
     cancelled: str = ""
     """The text of a cancellation that covers the notification."""
     restoring: bool = False
-    """Whether Redis has lost a part of the directory, so that missing data may still be
-    restored."""
+    """Whether Redis is being restored, so that missing people, tenants or topics may come back."""
     person: Person | None = None
     tenant: Tenant | None = None
     category: Category | None = None
@@ -77,15 +83,15 @@ class ClaimFacts:
     endpoint: EndpointTarget | None = None
     history: Sequence[Mapping[str, Any]] = ()
     emptied: Reason | None = None
-    """Why no item of a message's digest remains."""
+    """For a digest's message: why none of the notifications that it combines is still wanted."""
     needless: Skipped | None = None
-    """How a fallback ends whose run has meanwhile reached the person."""
+    """The result for a fallback message, if an earlier step has reached the person meanwhile."""
     interrupted: bool = False
     """Whether a worker has had this message before, and did not acknowledge it."""
     may_resend: bool = False
     """Whether an attempt with an unknown outcome is repeated, whichever provider had it."""
     has_items: bool = False
-    """Whether Redis is known to have a digest's items, which it keeps from their due time on."""
+    """Whether Redis is known to still have the notifications that this digest combines."""
     is_misrouted: bool = False
     """Whether the tenant's accounts have changed since a provider was chosen."""
 
@@ -95,7 +101,7 @@ class Proceed:
 
 
 class AwaitRestore:
-    """The verdict to wait until the directory is restored."""
+    """The verdict to wait until Redis has been restored after a loss of data."""
 
 
 class NewSender(NamedTuple):
@@ -114,6 +120,7 @@ AWAIT_RESTORE: Final = AwaitRestore()
 
 
 def judge(facts: ClaimFacts) -> Verdict:
+    """Returns the verdict: send now, wait, or end with the returned failure."""
     verdict = _judge_kind(facts)
     if verdict is AWAIT_RESTORE or isinstance(verdict, PermanentFailure):
         return verdict
@@ -133,9 +140,15 @@ def ruled_out(notification: Notification, now: datetime, allowed: bool) -> Perma
 
 
 def _too_old(facts: ClaimFacts) -> PermanentFailure | None:
+    """Returns a failure if the notification has outlived a guard, or else None.
+
+    A guard is expiring data in Redis that prevents a wrong send, such as cancellations or the ids
+    that were already sent. Once that data may have expired, its absence proves nothing.
+    """
     envelope = facts.envelope
     for guard in outlived(envelope, facts.now, facts.retentions, facts.history):
-        if guard is Guard.RUN_STEPS and facts.interrupted:  # its history may lack a message
+        # An interrupted run may have published a message that its history lacks.
+        if guard is Guard.RUN_STEPS and facts.interrupted:
             guard = Guard.CLAIMS
         if not (guard is Guard.DIGEST_ITEMS and facts.has_items):
             return PermanentFailure(Reason.EXPIRED, GUARDS[guard].detail, code=guard.value)
@@ -177,9 +190,10 @@ def _judge_plain(facts: ClaimFacts) -> Verdict:
 
 def _judge_message(facts: ClaimFacts) -> Verdict:
     message, person, tenant = facts.envelope.notification, facts.person, facts.tenant
-    if person is None:  # another publisher has labelled it
+    # The message has a run's labels but no person, so another program must have published it.
+    if person is None:
         return _erased(facts) or _stopped(facts) or _judge_plain(facts)
-    # An erased address may belong to this person now.
+    # An address that was erased for a former owner may belong to this person now.
     is_erased = facts.recipient.erased and not person.has(message.channel, message.recipient)
     if is_erased or person.erased_since(message.created_at):
         return _ERASED
@@ -200,7 +214,8 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
 
 def _judge_run(facts: ClaimFacts) -> Verdict:
     failure = _stopped(facts)
-    # The router judges an expired run, because its current step may have reached the person.
+    # Let an expired run proceed to its workflow, because its current step may have reached the
+    # person.
     if failure and failure is not EXPIRED:
         return failure
     missing = _lost_tenant(facts)
@@ -213,7 +228,8 @@ def _judge_run(facts: ClaimFacts) -> Verdict:
 
 def _judge_event(facts: ClaimFacts) -> Verdict:
     failure = _stopped(facts)
-    if failure and failure is not EXPIRED:  # a deleted tenant's event needs no dead letter
+    # Report expiry only after the tenant is checked, so that a deleted tenant's event is skipped.
+    if failure and failure is not EXPIRED:
         return failure
     if facts.restoring:
         return AWAIT_RESTORE
@@ -222,7 +238,8 @@ def _judge_event(facts: ClaimFacts) -> Verdict:
 
 def _judge_delivery(facts: ClaimFacts) -> Verdict:
     target = facts.endpoint
-    if facts.restoring:  # even if it is urgent: Redis may have a former URL or secret, or none
+    # Wait even if the webhook is urgent, because Redis may have a former URL or secret, or none.
+    if facts.restoring:
         return AWAIT_RESTORE
     # A later endpoint may have the id of a deleted one.
     if target is None or target.endpoint.created_at > facts.envelope.notification.created_at:
@@ -254,7 +271,9 @@ def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
         return facts.unreserved
     failure, is_optional = suppression.failure, facts.category and not facts.category.required
     if is_optional and (suppression.protected or suppression.scope != "all"):
-        failure.code = Reason.OPTED_OUT.value  # its run was not wanted, rather than missed
+        # This code tells the run that the person did not want it, which is not a failure to reach
+        # them.
+        failure.code = Reason.OPTED_OUT.value
     return failure
 
 

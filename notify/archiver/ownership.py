@@ -55,9 +55,7 @@ class KeepLooking:
 
 @dataclass(frozen=True, slots=True)
 class NeedsRedis:
-    """The archiver must wait for Redis, which alone can confirm that a new archive is the
-    site's.
-    """
+    """The archiver must wait, because only Redis can confirm that a new archive is the site's."""
 
     reason: ClassVar[str] = (
         "Redis is unavailable, and must confirm that this new archive is the site's"

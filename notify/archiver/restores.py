@@ -1,10 +1,10 @@
 """The archiver's jobs that detect when Redis has lost data, and restore it from the SQL archive.
 
 One job raises a counter in both stores whenever the archive has changed, so a Redis that was
-emptied or rolled back has a lower value than the archive. Sending then pauses (a hold), because
-Redis may have forgotten what was already sent. The other job restores the results of notifications
-and the schedules, and ends the hold. If Redis is marked as coming from a backup, that job only logs
-an error, and an operator must run ``notify recover``.
+emptied or rolled back has a lower value than the archive. Most sending then pauses (a hold),
+because Redis may have forgotten what was already sent. The other job restores the results of
+notifications and the schedules, and ends the hold. If Redis is marked as coming from a backup, that
+job only logs an error, and an operator must run ``notify recover``.
 """
 
 import logging

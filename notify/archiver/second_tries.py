@@ -1,10 +1,10 @@
 """Publishes second tries: undelivered SMS or WhatsApp messages, sent again by another provider.
 
-A worker that sends such a message keeps a copy in Redis for a few minutes. If the provider's
-delivery receipt says "undelivered", the archiver process publishes that copy as generation 2 (the
-second send under the same id). If a later receipt makes the second try pointless, the archiver
-cancels it. If no second try follows, the archiver updates the record, so that the first result
-becomes final.
+If the channel allows second tries, a worker that sends such a message keeps a copy in Redis for a
+few minutes. If the provider's delivery receipt says "undelivered", the archiver process publishes
+that copy as generation 2 (the second send under the same id). If a later receipt makes the second
+try pointless, the archiver cancels it. If no second try follows, the archiver updates the record,
+so that the first result becomes final.
 
 ``core.lifecycle.second_tries`` has the rules. Every step is safe to repeat.
 """

@@ -98,9 +98,7 @@ def answer_sequence(reply: ReplyText, stores: Stores, end: EndSequence) -> None:
 
 
 def _messages_before(reply: ReplyText, stores: Stores) -> tuple[list[SentMessage], bool]:
-    """Returns the messages that the reply may answer, latest first, and whether the list is
-    whole.
-    """
+    """Returns the messages that the reply may answer, latest first, and whether that is all."""
     pages = [
         stores.records.find(RecordFilter(recipient_key=key, channel=channel, limit=_SEARCHED))
         for channel in {reply.channel, *stores.settings.channels.keys() & PHONE_CHANNELS}

@@ -90,9 +90,7 @@ class ArchiverStanding:
         return OtherArchive(rivals=tuple(owners)) if owners else MayWork()
 
     def require(self) -> None:
-        """Raises ``Unavailable`` unless this archiver may treat Redis as belonging to its
-        archive.
-        """
+        """Raises ``Unavailable`` unless this archiver may bind Redis to its archive."""
         if not isinstance(verdict := self.check(), MayWork):
             raise StoreUnavailable(verdict.reason)
 
@@ -135,9 +133,7 @@ class ArchiverStanding:
             self._stores.archivers.forget(self._process)
 
     def _follow_database(self) -> None:
-        """Updates the archive's location, since a PostgreSQL URL can come to lead to a new
-        server.
-        """
+        """Updates the archive's location, since PostgreSQL's URL may now reach another server."""
         if (own := self._working) and self._stores.database.dialect == "postgresql":
             self._working = replace(own, location=self._location())
 

@@ -98,9 +98,7 @@ def with_inbox_item(runs: Collection[str], stores: Stores) -> list[str]:
 
 
 def delete_items(items: Sequence[ItemKey], stores: Stores) -> int:
-    """Deletes the items, announces the change to their owners' inboxes, and returns their
-    number.
-    """
+    """Deletes the items, announces the change to their owners, and returns their number."""
     if items:
         stores.inbox.remove_keys(items)
         stores.inbox_changes.announce({each.person_key for each in items})

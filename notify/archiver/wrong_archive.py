@@ -63,8 +63,7 @@ def require_site_archive(stores: Stores, *, copies: bool = False) -> None:
 
 
 def require_no_rival(stores: Stores) -> None:
-    """Raises ``StoreUnavailable`` if a running archiver uses another archive, or a copy of this
-    one.
+    """Raises ``StoreUnavailable`` if an archiver is running with another archive, or with a copy.
 
     This is the check for ``notify recover``. It ignores past conflicts, because that command is how
     an operator makes such an archive the site's.

@@ -37,9 +37,7 @@ def exclusions(evaluation: Evaluation) -> dict[str, Reach]:
 
 
 def undecided_steps(evaluation: Evaluation) -> list[int]:
-    """Returns the indexes of the steps that could send or wait, and have an unevaluated
-    condition.
-    """
+    """Returns the indexes of the steps that could send or wait, with unevaluated conditions."""
     return [
         number
         for number, step in enumerate(evaluation.workflow.steps)

@@ -80,9 +80,7 @@ class Evaluation:
     condition_errors: dict[int, str] = field(default_factory=dict)
     """Why conditions have no answer, by the step's index. The next evaluation tries them again."""
     restoring: bool = False
-    """Whether Redis is being restored. Conditions then wait, as the data they test may be
-    missing.
-    """
+    """Whether Redis is being restored. Conditions then wait, as their data may be missing."""
     _recorded: set[tuple[str, ...]] = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -134,9 +132,7 @@ class Evaluation:
         self.digest = DigestContent(items=[each.variables for each in items], count=count)
 
     def record(self, *events: HistoryEvent) -> None:
-        """Adds events to the history, except those that the run has recorded since its last
-        replay.
-        """
+        """Adds events to the history, except duplicates within the run's current generation."""
         for event in events:
             if not self.has_recorded(event):
                 self._recorded.add(event.identity)

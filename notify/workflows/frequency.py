@@ -62,9 +62,7 @@ class Frequency:
         return _skip(evaluation, rule, rivals)
 
     def settle(self, evaluation: Evaluation, retention: float, *, has_ended: bool) -> None:
-        """Updates an admitted run's place. A run that ends without having sent anything
-        frees it.
-        """
+        """Updates an admitted run's place. A run that ends without sending anything frees it."""
         if rule := _rule(evaluation):
             self._take(evaluation, rule, retention, runs=None, has_ended=has_ended)
 

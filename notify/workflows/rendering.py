@@ -56,9 +56,7 @@ class Renderer:
         return self._compute(items, lambda: [template.accepts(each) for each in items])
 
     def newest_fitting(self, evaluation: Evaluation, *, for_digest: bool) -> Template | None:
-        """Returns the newest version that accepts the run's variables, or all of a digest's
-        items.
-        """
+        """Returns the newest version that accepts the run's variables, or all a digest's items."""
         versions = self.versions(evaluation, for_digest=for_digest)
         return next((each for each in versions if all(self.fits(each, evaluation.items))), None)
 

@@ -524,9 +524,7 @@ class Router:
         return not any(allowlist.allows(channel, to, key) for channel, to in step.messages.values())
 
     def _reach(self, evaluation: Evaluation) -> dict[str, Reach]:
-        """Returns for each of the workflow's channels the usable recipients, or why there
-        are none.
-        """
+        """Returns for each channel the usable recipients, or why there are none."""
         name = evaluation.workflow.category
         reach = {
             channel: reach_on(

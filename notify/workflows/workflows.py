@@ -111,9 +111,7 @@ class Workflows:
             self._keep(version, packed, None)
 
     def keep_all(self) -> None:
-        """Stores every workflow in Redis, for runs that come without their files. This call
-        blocks.
-        """
+        """Stores every workflow in Redis, for runs that come without their files. It blocks."""
         found = {n: read_sources(self._directory / n) for n in Templates(self._directory).names()}
         # The files are stored without being compiled. An invalid version is skipped if a run needs
         # it.

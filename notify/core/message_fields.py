@@ -1,7 +1,10 @@
-"""``MessageFields``: the fields that a request and its notification share, each declared once.
+"""``MessageFields``: the fields that a request to send and its notification share.
 
-Other modules derive their lists of fields from each field's ``Trait``. A field is private unless it
-is marked as ``SHOWN``, so a forgotten trait hides a value instead of revealing it.
+A ``SendRequest`` is what a caller submits, and a ``Notification`` is the validated result. Both
+inherit these fields, so that each is declared once. A field's ``Trait`` says how it is validated,
+and whether it may be shown, and other modules derive their lists of fields from the traits. A field
+is private unless it is marked as ``SHOWN``, so a forgotten trait hides a value instead of revealing
+it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,12 +20,15 @@ class Trait(Flag):
 
     NONE = 0
     TEXT = auto()
-    """It is checked as plain text, and a schedule passes it to its file's rows as a default."""
+    """The value is validated as plain text. A schedule that sends to the rows of a file also uses
+    its own value as the default for each row.
+    """
     ONE_LINE = auto()
     """The text must have no control character or line break."""
     SHOWN = auto()
-    """It is not personal, or has its own masking, as addresses do. Every other field is redacted
-    in providers' responses, and hidden in a schedule without ``--reveal``."""
+    """The value is not personal, or has its own masking, as addresses do. Every other field is
+    redacted in providers' responses, and is hidden when a schedule is shown without ``--reveal``.
+    """
 
 
 _TEXT: Final = {"traits": Trait.TEXT}
@@ -32,7 +38,7 @@ _SHOWN: Final = {"traits": Trait.SHOWN}
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MessageFields:
-    """The base class of ``SendRequest`` and of ``Notification``, which describes the fields."""
+    """The base class of ``SendRequest`` and ``Notification``. The latter explains each field."""
 
     channel: str = field(metadata=_SHOWN)
     recipient: str = field(metadata=_SHOWN)
@@ -60,8 +66,9 @@ class MessageFields:
     channels: Sequence[str] | None = field(default=None, metadata=_SHOWN)
     """For the channel ``person``: the only channels of its workflow that the run may use."""
     local_time: str | None = field(default=None, metadata=_SHOWN)
-    """The planned time in the person's time zone. A request's ``send_at`` is then that time in the
-    first zone."""
+    """The planned time in the person's time zone. A request's ``send_at`` is then the instant at
+    which that time arrives in the world's earliest zone.
+    """
     broadcast: Mapping[str, Any] = field(default_factory=dict)
     """The audience of a broadcast; see ``addressed_to``."""
 

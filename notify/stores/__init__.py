@@ -1,19 +1,20 @@
-"""All stored state: RabbitMQ, Redis and the archive's database.
+"""All stored state: the queues in RabbitMQ, the data in Redis, and the archive (the SQL database).
 
 Each package imports only from those before it:
 
 ``broker``, ``redis``
     the connections to RabbitMQ and Redis
 ``directory``, ``ledger``, ``limits``
-    the three large stores in Redis
+    the three large stores in Redis: people and their choices, the delivery state of each
+    notification, and rate limits
 ``archive``
     the tables in SQL
 ``losses``
-    what detects that a store has lost data
+    the checks that detect that a store has lost data
 
-The modules beside them put these together for a process. ``Stores`` opens each connection once, on
-first use. ``provision`` declares and checks what the configuration requires of the servers. The
-small stores in Redis are here too, such as ``sessions`` and ``template_versions``.
+The modules beside these packages put them together for a process. ``Stores`` opens each connection
+once, on first use. ``provision`` declares and checks what the configuration requires of the
+servers. The small stores in Redis are here too, such as ``sessions`` and ``template_versions``.
 """
 
 from typing import TYPE_CHECKING

@@ -1,4 +1,8 @@
-"""When the site was last backed up, for the alert on a backup's age."""
+"""Keeps the time of the last successful backup in Redis.
+
+The backup command writes the time, and the metrics exporter reads it, so that an alert can fire
+when the last backup is too old. An installation that takes no backups has no such time.
+"""
 
 import time
 from typing import Any
@@ -7,14 +11,16 @@ from notify.stores.redis.connection import Command, SharedRedis
 
 
 class BackupTime:
-    """One key in Redis, which a site without backups lacks. Methods raise ``LedgerUnavailable``."""
+    """The time of the last backup, in one Redis key. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
         self._key = f"{prefix}:backed-up"
 
     def record_attempt(self) -> None:
-        """Starts the clock at the first attempt, so that backups that never succeed are noticed."""
+        """Stores the current time unless one is stored, so that even a first backup can be
+        overdue.
+        """
         self._redis.execute(Command[Any]("SET", self._key, int(time.time()), "NX"))
 
     def record_success(self) -> None:
@@ -24,7 +30,7 @@ class BackupTime:
         self._redis.execute(Command[int]("DEL", self._key))
 
     def read(self) -> int:
-        """Seconds since 1970, or 0 without backups."""
+        """Returns the stored time in seconds since 1970, or 0 if there is none."""
         stored: Command[str | None] = Command("GET", self._key, read_only=True)
         self._redis.execute(stored)
         return int(stored.reply or 0)

@@ -1,6 +1,11 @@
-"""Hashes of what a batch's rows say to whom, so that a corrected file repeats none of them.
+"""Remembers in Redis which rows a batch had, so that a corrected file does not send them again.
 
-batch-rows:NAME    a hash of numbered pages; ``batches/corrected_files.py`` has their form
+A batch is a job that sends one notification for each row of a file. If some rows are invalid, the
+user may fix the file and send it again. The first batch therefore stores hashes of its rows'
+recipients and content here, and ``batches/corrected_files.py`` compares the new file with them.
+That module also defines the format of a page, which is a group of such hashes.
+
+    PREFIX:batch-rows:NAME    a Redis hash from a page's number to the page
 """
 
 from collections.abc import Iterable, Iterator
@@ -10,13 +15,13 @@ from typing import Final
 from notify.stores.redis.connection import Command, Replication, SharedRedis
 
 CORRECTION_SECONDS: Final = 86400
-"""For this long after its batch began, a file can be corrected."""
+"""For how long after the start of a batch a new file can count as a correction of its file."""
 # The key outlasts that time, so that it does not expire during a comparison.
 _KEPT: Final = CORRECTION_SECONDS + 3600
 
 
 class BatchContents:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """The pages of row hashes of each batch. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis
@@ -24,7 +29,7 @@ class BatchContents:
         self._prefix = prefix
 
     def keep(self, batch: str, pages: Iterable[str]) -> None:
-        """Stores the pages. Storing them again, even at the same time, changes nothing."""
+        """Stores a batch's pages. Repeating the call, even concurrently, changes nothing."""
         key = self._key(batch)
         for number, page in enumerate(pages):
             commands = Command[int]("HSET", key, number, page), Command[int]("EXPIRE", key, _KEPT)

@@ -1,6 +1,12 @@
-"""What has been cancelled, according to Redis and the archive together. Workers ask only Redis.
+"""Finds out whether notifications are cancelled, from Redis and the SQL archive together.
 
-Functions raise ``Unavailable``.
+A cancellation has a selector, such as "label team=sales", and covers the matching notifications
+that were accepted before it. It can be lifted again. Workers ask only Redis, where cancellations
+expire. Status lookups and the console use this module, which also finds the older ones in the
+archive.
+
+A digest combines several notifications to one person, its items, and counts as cancelled when all
+its items are. All functions raise ``Unavailable`` if a store cannot be reached.
 """
 
 from collections.abc import Collection, Sequence
@@ -34,10 +40,11 @@ def known_cancellations(wanted: Collection[str], stores: Stores) -> dict[str, Ca
         return {}
     found = stores.ledger.cancellations(*wanted)
     archived = _archived(stores.database, wanted)
-    lifted = stores.ledger.lifted_at(archived.keys() - found.keys())  # the archive lags behind
+    # The archive lags behind Redis, so it may not know yet that a cancellation was lifted.
+    lifted = stores.ledger.lifted_at(archived.keys() - found.keys())
     for selector, (each, logged_at) in archived.items():
         if selector in found:
-            # Redis's is the newer one, unless Redis was restored from a snapshot.
+            # Redis has the newer cancellation, unless it was restored from a snapshot.
             if found[selector].before < min(each.before, logged_at):
                 found[selector] = each
         elif selector not in lifted or lifted[selector] < logged_at:
@@ -46,7 +53,7 @@ def known_cancellations(wanted: Collection[str], stores: Stores) -> dict[str, Ca
 
 
 def covering_each(candidates: Sequence[Candidate], stores: Stores) -> list[Cancellation | None]:
-    """Returns for each the latest of the ``known_cancellations`` that cover it."""
+    """Returns, for each candidate, the latest cancellation that covers it, or None."""
     own = [selectors(each.id, template, each.labels, key) for each, template, key in candidates]
     known = known_cancellations({*chain.from_iterable(own)}, stores)
     return [
@@ -60,7 +67,10 @@ def covering_each(candidates: Sequence[Candidate], stores: Stores) -> list[Cance
 
 
 def items_in(digest_id: str, stores: Stores, *, taken_out: bool = False) -> list[Candidate]:
-    """Returns a digest's items, if they are known. ``taken_out`` includes its former ones."""
+    """Returns a digest's items, from Redis or else from the archive; none if neither has them.
+
+    With ``taken_out``, the items that were withdrawn from the digest are included.
+    """
     if digest := stores.digests.get(digest_id):
         members = {
             id: each for page in stores.digests.all_members(digest) for id, each in page.items()
@@ -93,7 +103,9 @@ def emptying(digest_ids: Collection[str], stores: Stores) -> dict[str, Cancellat
 def not_cancelled(
     records: Sequence[NotificationRecord], stores: Stores
 ) -> list[NotificationRecord]:
-    """Leaves out those that a cancellation covers, or whose digest has only cancelled items."""
+    """Returns the records that no cancellation covers, directly or through all items of a
+    digest.
+    """
     digests = [digest_in_family(each.id, each.labels) for each in records]
     emptied = emptying({*filter(None, digests)}, stores)
     covering = covering_each([*map(_candidate, records)], stores)
@@ -115,11 +127,11 @@ def _candidate(record: NotificationRecord) -> Candidate:
 class _Archived(NamedTuple):
     cancellation: Cancellation
     logged_at: datetime
-    """By Redis's clock."""
+    """When the cancellation was logged, by Redis's clock."""
 
 
 def _archived(archive: Database, selectors: Collection[str]) -> dict[str, _Archived]:
-    """Returns those that were not lifted, by their selectors."""
+    """Returns the archive's cancellations with these selectors, except those that were lifted."""
     wanted = {cancellation_subject(each): each for each in selectors}
     with archive.reading() as connection:
         found = histories(connection, wanted)
@@ -131,7 +143,11 @@ def _archived(archive: Database, selectors: Collection[str]) -> dict[str, _Archi
 
 
 def _combined(selector: str, changes: Sequence[Change]) -> Cancellation:
-    """The latest cancellation. It also covers what earlier ones did until they were replaced."""
+    """Merges the logged cancellations of one selector, since it was last lifted, into one.
+
+    The result is the latest cancellation. Its cut-off time is moved forward if necessary, so that
+    it also covers what each earlier one covered until it was replaced.
+    """
     newest_first = [*takewhile(lambda each: "entry" in each.set, reversed(changes))]
     latest = Cancellation.from_json(changes[-1].set["entry"], selector)
     reached = (

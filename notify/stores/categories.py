@@ -1,4 +1,9 @@
-"""``Categories``: a process's categories, which follow edits of ``categories.toml``."""
+"""A live view of ``categories.toml``, so that a process follows edits without a restart.
+
+A category, such as "billing" or "newsletter", groups the notifications that a person can switch on
+or off together. Its settings say, for example, whether it is required, and so cannot be switched
+off. A caller calls ``refresh`` before it looks a category up.
+"""
 
 import logging
 import time
@@ -17,7 +22,7 @@ _READ_AGAIN_AFTER: Final = 1.0
 
 
 class Categories(Mapping[str, Category]):
-    """Thread-safe. Only ``refresh`` reads the file."""
+    """The categories by name. Thread-safe. Only ``refresh`` reads the file."""
 
     def __init__(self, settings: Settings) -> None:
         self._directory = settings.directory
@@ -36,7 +41,7 @@ class Categories(Mapping[str, Category]):
         return len(self._known)
 
     def refresh(self, wanted: str | None = None) -> None:
-        """Reads the file if that was last done a second ago, or if ``wanted`` is not known."""
+        """Reads the file again if the last read is over a second old, or ``wanted`` is unknown."""
         asked_at = time.monotonic()
         is_missing = wanted is not None and wanted not in self._known
         fresh_since = asked_at if is_missing else asked_at - _READ_AGAIN_AFTER
@@ -48,7 +53,11 @@ class Categories(Mapping[str, Category]):
                     self._read_at = started
 
     def _read(self) -> None:
-        """A file that is missing, empty or invalid removes nothing: it may be half written."""
+        """Loads the file if its content has changed.
+
+        A file that is missing, empty or invalid removes no category, because it may be half
+        written.
+        """
         try:
             content = (self._directory / CATEGORIES_FILE).read_bytes()
         except OSError:
@@ -59,7 +68,8 @@ class Categories(Mapping[str, Category]):
         if problems:
             log.error("invalid categories ignored", extra=recurring(problems=problems))
         known = {**self._known, **found} if problems or not content else found
-        # The API keeps comparing them with its settings, which is cheap for the same objects.
+        # Keep the old objects if nothing has changed. The API often compares the categories with
+        # its settings, which is cheap if the objects are identical.
         if [*known.items()] != [*self._known.items()]:
             self._known = known
         self._content = content

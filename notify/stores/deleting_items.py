@@ -1,4 +1,10 @@
-"""Notes in Redis that inbox items are deleted, with the times that the archive has for them."""
+"""Records in Redis that items of a person's in-app inbox are about to be deleted.
+
+Inbox items reach the SQL archive through a queue, so a copy of an item may still be on its way when
+the item is deleted. The archiver (the process that stores the items) checks ``inbox_deletions`` and
+drops such a copy. This module writes those entries, using each item's send time from the archive to
+decide when its id may be used for a new item.
+"""
 
 from collections.abc import Collection
 
@@ -8,9 +14,13 @@ from notify.stores.stores import Stores
 
 
 def record_deletion(stores: Stores, person_key: str, ids: Collection[str]) -> None:
-    """Comes before the deletion: the archiver looks for it again after it has stored an item."""
+    """Marks these items as deleted for the person whose id has the hash ``person_key``.
+
+    Call it before deleting the items from the archive. The archiver checks the marks again after it
+    has stored an item, so an item that arrives in between is still removed.
+    """
     keep, retention = deletion_kept(stores.settings), stores.settings.retention(INBOX_CHANNEL)
-    # The first note holds even if the archive does not answer.
+    # Mark the items without their send times first, in case the archive does not answer.
     stores.inbox_deletions.add(person_key, ids, keep=keep, retention=retention)
     if ids and (sent := stores.inbox.sent_times(ids)):
         stores.inbox_deletions.add(person_key, sent, keep=keep, retention=retention, sent=sent)

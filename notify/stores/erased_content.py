@@ -1,4 +1,9 @@
-"""Says which kept content an erasure covers."""
+"""Checks whether the stored copies of sent messages belong to somebody who has been erased.
+
+Notify can keep the content of a sent message, so that it can be viewed or sent again. An erasure
+(the deletion of a person's or an address's data on request) covers all content that was created
+before it. The check runs before kept content is stored or shown, and to find content to delete.
+"""
 
 from collections.abc import Sequence
 
@@ -9,9 +14,9 @@ from notify.stores.stores import Stores
 
 
 def are_erased(copies: Sequence[KeptCopy | ContentHead], stores: Stores) -> list[bool]:
-    """Returns for each copy whether its person or any addressee was erased after its creation.
+    """Returns, for each copy, whether its person or any addressee was erased after its creation.
 
-    Raises ``LedgerUnavailable``.
+    Raises ``LedgerUnavailable`` if Redis cannot be reached.
     """
     marks = stores.erasures.times(
         {k for each in copies for k in (each.recipient_key, *each.others)}

@@ -1,7 +1,9 @@
-"""The check that Redis knows every erasure, before a job decides by Redis what to drop.
+"""Checks that Redis knows of every erasure, before a job relies on Redis to drop erased data.
 
-Redis may have been emptied or restored. It then reports nobody as erased until it has the archive's
-changes again, even if nobody has noticed the loss yet, or an operator has ended the wait.
+An erasure (the deletion of a person's data on request) is recorded in Redis and in the SQL archive.
+If Redis was emptied or restored from a backup, it reports erased people as not erased until the
+archive's changes are copied back. The check compares the two stores directly. So it also works if
+nobody has noticed the loss yet, or if an operator has ended the wait for that restore.
 """
 
 import time
@@ -11,14 +13,15 @@ from notify.errors import LedgerUnavailable
 from notify.stores import Stores
 from notify.stores.archive.changes import last_change
 
-# Redis learns of each archived change a moment after its commit.
+# Seconds to pause after each check. Redis learns that a change is archived a moment after the
+# commit.
 _CATCH_UP_PAUSES: Final = (0.05, 0.2, 0.75, 0.0)
 
 
 def redis_has_all_erasures(stores: Stores) -> bool:
-    """Whether Redis has every change that the archive has, and waits for no restore.
+    """Whether Redis has every change that the archive has, and is not waiting to be restored.
 
-    It allows Redis a second to catch up. Raises ``Unavailable``.
+    Waits up to a second for Redis to catch up. Raises ``Unavailable``.
     """
     with stores.database.reading() as connection:
         archived = last_change(connection)

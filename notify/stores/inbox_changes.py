@@ -1,7 +1,8 @@
-"""Tells every API process whose inboxes have changed, through one Pub/Sub channel of Redis.
+"""Tells every API process which people's in-app inboxes have changed, through Redis Pub/Sub.
 
-A message is the hashes of people, separated by spaces. Nothing is stored: a subscriber that was
-disconnected must assume that everything has changed.
+The API uses this to update the inboxes that are open in browsers. Each message on the Pub/Sub
+channel lists the hashes of people's ids, separated by spaces. Nothing is stored, so a subscriber
+that was disconnected must assume that every inbox has changed.
 """
 
 import logging
@@ -23,14 +24,17 @@ _POLL_SECONDS: Final = 0.5
 
 
 class InboxChanges:
-    """Thread-safe."""
+    """Publishes the announcements of changed inboxes, and subscribes to them. Thread-safe."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
         self._channel = f"{prefix}:{_CHANNEL}"
 
     def announce(self, person_keys: Iterable[str]) -> None:
-        """Call it after the change is committed. A failure is only logged: browsers also poll."""
+        """Announces that these people's inboxes have changed. Call it after the commit.
+
+        A failure is only logged, because browsers also poll for changes.
+        """
         if message := " ".join({*person_keys}):
             try:
                 self._redis.execute(Command[Any]("PUBLISH", self._channel, message))

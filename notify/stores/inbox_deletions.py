@@ -1,9 +1,13 @@
-"""Remembers deleted inbox items, so that the archiver drops a copy that is still on its way.
+"""Remembers which items of in-app inboxes were deleted, so that they do not come back.
 
-inbox-deleted:HASH    for a deleted item, or a withdrawn run or broadcast: the last time of
-                      acceptance that this covers, in microseconds. An item's hash is of its person
-                      and its id
-inbox-withdrawals     the ids of the withdrawals that the archiver has yet to finish, by their times
+Items reach the SQL archive through a queue, and the archiver (the process that stores them) drops a
+queued copy of an item that is listed here. A withdrawal deletes all the items of one sender: a run
+(one workflow sent to one person), a digest of several runs, or a broadcast to many people. The
+archiver carries a withdrawal out in the background. The keys in Redis are:
+
+    inbox-deleted:HASH    a time in microseconds; items that were accepted up to then are deleted.
+                          HASH stands for a person and an item's id, or for a withdrawn sender
+    inbox-withdrawals     a sorted set of the ids whose withdrawal is unfinished, by its time
 """
 
 import hashlib
@@ -18,21 +22,25 @@ from notify.core.time.times import instant, micros
 from notify.stores.redis.connection import Command, Replication, Script, SharedRedis
 
 ANYBODY: Final = ""
-"""In place of a person's hash, for a deletion that knows only the item's id."""
+"""Used in place of a person's hash, for a deletion that knows only the item's id."""
 _SENDER: Final = "sender"
 _DELETION_KEPT: Final = 30 * 86400
 _UNDATED: Final = "1"
-"""What 0.5 and earlier stored for a deleted item."""
+"""The value that releases up to 0.5 stored in place of a time. It covers items of any age."""
 _AT_ONCE: Final = 10
 
-# KEYS: the note, and the unfinished withdrawals. ARGV: the id, and the seconds to keep the note
+# Records a withdrawal at Redis's current time, and adds it to the unfinished ones. KEYS: the
+# sender's "inbox-deleted" key, and "inbox-withdrawals". ARGV: the id, and the seconds to keep the
+# first key.
 _BEGIN: Final = Script("""
 local time = redis.call('TIME')
 local now = string.format('%.0f', time[1] * 1000000 + time[2])
 redis.call('SET', KEYS[1], now, 'EX', ARGV[2])
 return redis.call('ZADD', KEYS[2], now, ARGV[1])
 """)
+# Returns the oldest ARGV[1] unfinished withdrawals, as a flat list of ids and times.
 _UNFINISHED: Final = Script("return redis.call('ZRANGE', KEYS[1], 0, ARGV[1] - 1, 'WITHSCORES')")
+# Removes the id ARGV[1] from the unfinished withdrawals, if its time there is still ARGV[2].
 _FINISH: Final = Script("""
 if tonumber(redis.call('ZSCORE', KEYS[1], ARGV[1])) == tonumber(ARGV[2]) then
   redis.call('ZREM', KEYS[1], ARGV[1])
@@ -41,7 +49,7 @@ end
 
 
 class InboxDeletions:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """The deleted items and the withdrawals. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis
@@ -60,7 +68,9 @@ class InboxDeletions:
     ) -> None:
         """Records the deletion of these items for ``keep`` seconds.
 
-        An id is new again ``retention`` seconds after its item was ``sent``, by default now.
+        A deletion covers each item with that id that is accepted up to ``retention`` seconds after
+        the time in ``sent`` (by default now), and at least up to now. After that, the id may be
+        reused.
         """
         now, commands = site_now(), []
         for id in ids:
@@ -71,7 +81,9 @@ class InboxDeletions:
             self._replication.confirm(self._prefix, *commands)
 
     def cover(self, items: Sequence[tuple[str, str, datetime]]) -> list[bool]:
-        """Returns for each person's hash, id and time of acceptance whether it was deleted."""
+        """Returns whether each item was deleted, given as (person's hash, id, time of
+        acceptance).
+        """
         commands = [
             Command[list[str | None]](
                 "MGET", self._key(key, id), self._key(ANYBODY, id), read_only=True
@@ -91,7 +103,7 @@ class InboxDeletions:
         self._replication.confirm(self._prefix, _BEGIN.command(keys, (id, int(keep))))
 
     def withdrawn_at(self, ids: Collection[str]) -> dict[str, datetime]:
-        """Returns the time of ``begin`` for those of the ids that have one."""
+        """Returns the time of the withdrawal for each of these ids that was withdrawn."""
         if not ids:
             return {}
         keys = (self._key(_SENDER, id) for id in ids)
@@ -100,7 +112,7 @@ class InboxDeletions:
         return {id: instant(at) for id, at in zip(ids, times.reply, strict=True) if at}
 
     def unfinished(self) -> dict[str, datetime]:
-        """Like ``withdrawn_at``, for the oldest withdrawals that are not finished."""
+        """Returns the ids and times of the ten oldest withdrawals that are not finished."""
         flat = self._redis.run(_UNFINISHED, [self._unfinished], [_AT_ONCE])
         return {id: instant(int(float(at))) for id, at in zip(flat[::2], flat[1::2], strict=True)}
 
@@ -113,7 +125,7 @@ class InboxDeletions:
         return {id: times[id] for id, score in zip(times, scores.reply, strict=True) if not score}
 
     def finish(self, id: str, at: datetime) -> None:
-        """Does nothing if the withdrawal has been repeated since that time."""
+        """Marks the withdrawal that began at ``at`` as finished, unless it was repeated since."""
         self._redis.run(_FINISH, [self._unfinished], (id, micros(at)))
 
     def _key(self, person_key: str, id: str) -> str:

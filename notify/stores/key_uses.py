@@ -1,4 +1,9 @@
-"""When each API key was last used, by the key's id, and the names of the keys that were used."""
+"""Records in Redis when each API key was last used.
+
+The API writes the times, by the key's id, so that an operator can see which keys are still in use.
+It also collects the names of the keys that were used. A key's name identifies the application that
+has the key.
+"""
 
 import logging
 import time
@@ -15,7 +20,11 @@ _RESOLUTION: Final = 60.0
 
 
 class KeyUses:
-    """Each process writes a key's time at most once a minute, so requests pay nothing for it."""
+    """The last use of each API key.
+
+    Each process writes a key's time at most once a minute, so that the cost per request is
+    negligible.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._client: Any = redis.client
@@ -24,7 +33,7 @@ class KeyUses:
         self._next_write: dict[str, float] = {}
 
     def is_due(self, id: str) -> bool:
-        """Returns True once a minute for each key, and the caller then calls ``write``."""
+        """Whether the caller should ``write`` this key's use. True once a minute for each key."""
         now = time.monotonic()
         if now < self._next_write.get(id, 0.0):
             return False
@@ -32,7 +41,7 @@ class KeyUses:
         return True
 
     def write(self, id: str, name: str) -> None:
-        """Records a use at this moment. Without Redis, it is not recorded."""
+        """Records a use at this moment. If Redis is unavailable, it only logs a warning."""
         try:
             with translated(self._client):
                 self._client.sadd(self._names, name)

@@ -1,4 +1,9 @@
-"""Which providers each running worker has loaded, so that commands notice a missing restart."""
+"""Records in Redis which provider settings each running worker has loaded.
+
+A worker reads the settings of its providers (the services that send SMS, email and so on) at its
+start. Each worker publishes a fingerprint, which is a short hash, of each provider's settings.
+Commands compare these with the current configuration, to report workers that need a restart.
+"""
 
 import hashlib
 import json
@@ -15,9 +20,10 @@ from notify.stores.redis.process_notes import ProcessNotes
 from notify.stores.stores import Stores
 
 Fingerprints = dict[str, dict[str, str]]
-"""By channel and provider."""
+"""The fingerprints of providers' settings, by channel and then by the provider's name."""
 
-# The keys that say where and as whom a provider sends. Limits need no restart.
+# The settings that decide where a provider sends, and as whom. Limits are left out, because
+# changing them needs no restart.
 _KEYS: Final = (
     *("type", "class_name", "values", "countries", "senders", "host", "port"),
     *("security", "username", "sender", "sender_name", "reply_to", "unsubscribe_mailto"),
@@ -42,15 +48,19 @@ def _fingerprint(provider: AnyProvider) -> str:
         dkim, login = provider.dkim, provider.oauth2
         facts.append(dkim and [dkim.domain, dkim.selector])
         facts.append(login and [login.token_url, login.client_id, login.scope])
-    # A worker follows a file's content, but not a key that names another file. Under systemd it
-    # reads copies, which have another folder and may have a prefix.
+    # A worker notices new content in a file, but needs a restart if a setting names another file.
+    # Only the base name counts, without any prefix up to "notify_": under systemd, the worker reads
+    # copies of the files, which are in another folder and may have that prefix.
     names = (Path(each).name for each in files_of(provider))
     facts.append(sorted(name.rpartition("notify_")[2] for name in names))
     return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:12]
 
 
 class LoadedProviders:
-    """A note for each worker, which expires unless it is renewed. Writing ignores outages."""
+    """The fingerprints of each running worker, which expire unless the worker records them again.
+
+    ``record`` and ``forget`` do nothing while Redis is unavailable.
+    """
 
     def __init__(self, stores: Stores) -> None:
         prefix = stores.settings.redis.prefix
@@ -65,5 +75,5 @@ class LoadedProviders:
             self._notes.forget(worker)
 
     def read(self) -> list[Fingerprints]:
-        """Raises ``LedgerUnavailable``."""
+        """Returns the fingerprints of each running worker. Raises ``LedgerUnavailable``."""
         return [json.loads(each) for each in self._notes.read().values()]

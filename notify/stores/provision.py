@@ -1,4 +1,10 @@
-"""Declares and checks what the configuration requires of RabbitMQ and Redis."""
+"""Creates the RabbitMQ topology that the configuration needs, and checks the servers.
+
+The topology is the set of exchanges, queues, bindings and policies. ``declare_all`` creates it. If
+a queue existed before and is missing, its messages are lost. That is recorded in Redis before the
+queue is created again, so that ``notify recover`` can deal with the loss. ``check_services`` is the
+check of RabbitMQ and Redis with which a worker starts.
+"""
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
@@ -41,7 +47,8 @@ def declare_all(settings: Settings) -> str | None:
     ``BrokerUnavailable`` and ``ManagementUnavailable``.
     """
     plan = wanted(settings)
-    # Kept content is dispensable, so the loss of its queue needs no recovery.
+    # The content queue carries only copies of messages that are already sent, so its loss needs no
+    # recovery.
     names = {queue.name for queue in plan.queues} - {topology.CONTENT}
     with closing(Management(settings.broker)) as api, Stores(settings) as stores:
         if not api.virtual_host_exists():
@@ -65,15 +72,17 @@ def declare_all(settings: Settings) -> str | None:
 
 
 def _record_missing(names: set[str], api: Management, stores: Stores) -> tuple[set[str], set[str]]:
-    """Notes which queues have existed and are gone, before declaring them hides that.
+    """Records in Redis which queues once existed and are gone, before they are declared again.
 
-    Returns all missing queues, and those among them.
+    Returns the names of all missing queues, and the names of those that once existed.
     """
-    # In this order, a queue that somebody else is declaring for the first time is no loss.
+    # Read Redis before RabbitMQ. Otherwise a queue that another process is declaring for the first
+    # time could look lost.
     declared = stores.queue_losses.declared()
     missing = names - api.queues().keys()
     lost = missing & declared
-    # 0.4 and earlier stored no list. If such a site has had notifications, it has had queues.
+    # Releases up to 0.4 stored no list of declared queues. If such an installation has had
+    # notifications, it has had queues.
     if not declared and missing == names and stores.ledger.has_entries():
         lost = missing
     if lost:
@@ -84,9 +93,9 @@ def _record_missing(names: set[str], api: Management, stores: Stores) -> tuple[s
 def check_services(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:
     """Checks RabbitMQ and Redis for the worker of these queues (channel and priority).
 
-    Returns the settings with a broker that answers moved to the front. Raises ``TopologyMismatch``
-    with the differences of the topology, ``ConfigError`` with those of Redis's settings, and
-    ``Unavailable`` if a server does not answer.
+    Returns the settings with a RabbitMQ node that answers moved to the front of the list. Raises
+    ``TopologyMismatch`` if the topology differs, ``ConfigError`` if Redis's settings are unsafe,
+    and ``Unavailable`` if a server does not answer.
     """
     broker = settings.broker
     with closing(Management(broker)) as api:

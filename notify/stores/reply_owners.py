@@ -1,7 +1,11 @@
-"""Finds the tenant's account that a receipt or a reply has come to.
+"""Finds the tenant's account that an incoming delivery receipt or reply belongs to.
 
-Functions raise ``LedgerUnavailable``, also during a restore, when Redis may lack an account or have
-an outdated one.
+A tenant (a customer organization) can have its own account at a provider, with its own secrets and
+phone numbers. Handling a provider's webhook then needs that account's secrets, and a reply must be
+assigned to the tenant whose number received it.
+
+The functions raise ``LedgerUnavailable`` if Redis cannot be reached. They also do so while Redis is
+waiting to be restored, because an account may then be missing or outdated.
 """
 
 from collections.abc import Collection, Sequence
@@ -37,7 +41,10 @@ def bound_provider(
 def find_owner(
     stores: Stores, channel: str, providers: Sequence[ProfileProvider], numbers: Collection[str]
 ) -> Owner | None:
-    """Returns the account at one of these providers that has one of these keys of the index."""
+    """Returns the provider and the tenant whose account has one of these phone numbers, or None.
+
+    ``numbers`` are keys of the index from numbers to accounts; see ``stores.directory.accounts``.
+    """
     _require_restored(stores)
     for each in providers:
         if each.has_accounts and (
@@ -48,7 +55,11 @@ def find_owner(
 
 
 def with_tenant(stores: Stores, reply: _Reply) -> _Reply | None:
-    """Completes a reply whose tenant the API could not look up. None is a text for nobody."""
+    """Fills in the tenant of a reply, if the API could not look it up when the reply arrived.
+
+    Returns None for a text to a number that no tenant has, if the provider does not pass on such
+    texts.
+    """
     if not reply.receivers:
         return reply
     providers = providers_at_url(stores.settings, reply.channel, reply.provider)

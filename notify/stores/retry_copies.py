@@ -1,9 +1,11 @@
-"""``PREFIX:retry-copies:TENANT/ENDPOINT``: copies of the retries that wait for one endpoint.
+"""Keeps copies of the webhook retries that wait for a tenant's endpoint, to send them early.
 
-RabbitMQ cannot hand out one message of a delay queue, so a retry is hastened by publishing its
-copy. The ledger lets only the first of the two be sent. Without a copy, a retry waits out its
-delay. The key is a sorted set by due time, and expires when its last retry is due.
-It is deleted with its endpoint.
+A retry waits in a delay queue, and RabbitMQ cannot take one particular message out of a queue. So
+to retry at once, Notify publishes the copy from here. The worker's check for duplicates lets only
+the first of the two be sent. A retry that has no copy simply waits out its delay.
+
+The Redis key ``PREFIX:retry-copies:TENANT/ENDPOINT`` is a sorted set of the copies by due time. It
+expires when its last retry is due, and is deleted with its endpoint.
 """
 
 import json
@@ -20,10 +22,11 @@ from notify.stores.redis.commands import Command, Script
 from notify.stores.redis.connection import SharedRedis
 
 MAX_COPIED_BYTES: Final = 4_000_000
-"""For one endpoint, estimated from the size of the copy that is being added."""
+"""The limit on one endpoint's copies. Their total is estimated from the size of the newest copy."""
 
-# KEYS: the copies, and the tenant's endpoints.
-# ARGV: the time, the delay, the copy, the limit, and the endpoint's id.
+# Adds a copy, and drops the copies that are already due. Returns 0 and adds nothing if the endpoint
+# does not exist or the size limit would be exceeded. KEYS: the copies, and the tenant's endpoints.
+# ARGV: the current time, the delay in seconds, the copy, the limit, and the endpoint's id.
 _ADD: Final = Script("""
 local key, now, delay, copy = KEYS[1], ARGV[1], tonumber(ARGV[2]), ARGV[3]
 if redis.call('HEXISTS', KEYS[2], ARGV[5]) == 0 then return 0 end
@@ -36,7 +39,7 @@ return 1
 
 
 class RetryCopy(NamedTuple):
-    """``body`` is that of the waiting message."""
+    """The copy of one waiting retry: the decoded message, its AMQP body, and its text in Redis."""
 
     envelope: Envelope
     body: bytes
@@ -44,13 +47,17 @@ class RetryCopy(NamedTuple):
 
 
 class RetryCopies:
-    """Thread-safe. Methods raise ``LedgerUnavailable``. ``address`` stands for the endpoint."""
+    """The copies of each endpoint's retries. Thread-safe. Methods raise ``LedgerUnavailable``.
+
+    ``address`` is the placeholder URL that names the endpoint; see ``core.placeholders``.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
         self._prefix = prefix
 
     def add(self, retry: Envelope, seconds: int) -> None:
+        """Stores a copy of a retry that is due in ``seconds``, unless the size limit is reached."""
         now, (headers, _) = site_now(), encode_parts(retry)
         text = f"{json.dumps(headers)}\n{encode(retry, now=now).body.decode()}"
         address = retry.notification.recipient
@@ -60,7 +67,7 @@ class RetryCopies:
         self._redis.execute(_ADD.command(keys, arguments))
 
     def waiting(self, address: str) -> list[RetryCopy]:
-        """Returns those that are not due yet."""
+        """Returns the copies of the endpoint's retries that are not due yet."""
         return self._due_after(address, site_now().timestamp())
 
     def _due_after(self, address: str, time: float) -> list[RetryCopy]:
@@ -76,7 +83,7 @@ class RetryCopies:
         self._redis.execute(Command("DEL", self._key(address)))
 
     def remove_matching(self, address: str, matches: Callable[[str], bool]) -> None:
-        """``matches`` gets each notification as JSON."""
+        """Removes each copy for whose notification, as JSON text, ``matches`` returns true."""
         copies = self._due_after(address, 0)
         found = [e for e in copies if matches(readable_json(e.envelope.notification.to_dict()))]
         self.remove(address, found)

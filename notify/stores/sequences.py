@@ -1,7 +1,13 @@
-"""The plans of sequences in Redis, as one of the ``expiring_subjects``.
+"""Stores the plans of sequences in Redis.
 
-``sequence:HASH`` has the fields ``plan`` and ``kept_until``, and later perhaps ``acknowledged`` and
-``cancelled``. Each is written once. HASH is the ``sequence_key`` of the id.
+A sequence is a series of timed notifications, such as reminders, that one request starts. Its plan
+has the times of the steps, and records whether the sequence was acknowledged or cancelled. Each
+write also goes to the change log, from which Redis can be restored, and a plan expires some time
+after its last step; see ``directory.expiring_subjects``.
+
+The Redis hash ``sequence:HASH`` has the fields ``plan`` and ``kept_until``, and later perhaps
+``acknowledged`` and ``cancelled``. Each field is written once. HASH is the ``sequence_key`` of the
+sequence's id.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,7 +23,8 @@ from notify.stores.redis.connection import Command, Replication, Script, SharedR
 EndingKind = Literal["acknowledged", "cancelled"]
 _FIELDS: Final = ("kept_until", "plan", "acknowledged", "cancelled")
 
-# KEYS: the change log and the plan. Both scripts return the ``_FIELDS``.
+# The start of both scripts. KEYS: the change log, and the plan's hash. Both scripts return the
+# values of ``_FIELDS``.
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + EXPIRING_SUBJECT_FUNCTIONS
@@ -26,7 +33,8 @@ local log, key = KEYS[1], KEYS[2]
 local function fields() return redis.call('HMGET', key, '{"', '".join(_FIELDS)}') end
 """
 )
-# ARGV: the plan, and when it expires
+# Stores a plan, unless the key has one that has not expired. ARGV: the plan's JSON, and its expiry
+# in epoch seconds.
 _ADD: Final = Script(
     _PRELUDE
     + """
@@ -36,7 +44,8 @@ end
 return fields()
 """
 )
-# ARGV: the kind of the ending, its JSON, and its author
+# Records an acknowledgement or a cancellation, unless the plan is missing, is cancelled, or already
+# has an ending of this kind. ARGV: the ``EndingKind``, the ending's JSON, and its author.
 _END: Final = Script(
     _PRELUDE
     + """
@@ -70,7 +79,7 @@ class SequencePlans:
     def add(self, plans: Sequence[SequencePlan], retention: float) -> list[SequencePlan]:
         """Stores each plan for ``retention`` seconds after its last step, unless its id has one.
 
-        Returns the plans that are stored.
+        Returns the stored plan for each id, which is the earlier plan if there was one.
         """
         added = [
             self._command(

@@ -1,4 +1,9 @@
-"""The console's sessions, tries to log in and results of forms, and its secret for paths."""
+"""The state in Redis of the console, which is the web interface for operators.
+
+It consists of the open sessions, the counts of login attempts, a secret with which the console
+encrypts personal data in its URLs, and the results of submitted forms. A form's result is kept so
+that a repeated submission gets the first result, and does not make the change again.
+"""
 
 import json
 import secrets
@@ -19,7 +24,7 @@ class FormResult:
 
 
 class Sessions:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Reads and writes the console's state. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._client = redis.client
@@ -42,7 +47,9 @@ class Sessions:
             self._client.delete(self._sessions + session)
 
     def count_guess(self, user: str, seconds: int) -> int:
-        """Counts a try and returns its number. The count ends ``seconds`` after the first."""
+        """Counts a login attempt, and returns the count, which resets ``seconds`` after the
+        first.
+        """
         key = self._guesses + user
         with translated(self._client), self._client.pipeline() as transaction:
             transaction.set(key, 0, ex=seconds, nx=True)
@@ -50,7 +57,7 @@ class Sessions:
             return int(transaction.execute()[1])
 
     def path_secret(self) -> bytes:
-        """Returns 32 random bytes, which the first caller creates."""
+        """Returns the console's secret: 32 random bytes, which the first caller creates."""
         with translated(self._client):
             while not (found := self._client.get(self._path_secret)):
                 self._client.set(self._path_secret, secrets.token_hex(32), nx=True)
@@ -61,12 +68,12 @@ class Sessions:
             self._client.delete(self._guesses + user)
 
     def begin_form(self, change: str, seconds: int) -> bool:
-        """Takes the turn to make a change, unless another request has it."""
+        """Locks the named change for up to ``seconds``. False if another request has the lock."""
         with translated(self._client):
             return bool(self._client.set(self._turns + change, "", ex=seconds, nx=True))
 
     def end_form(self, change: str, results: Mapping[str, FormResult], seconds: int) -> None:
-        """Keeps the results under their names for so many seconds, and ends the turn."""
+        """Stores the results under their names for ``seconds``, and releases the change's lock."""
         with translated(self._client), self._client.pipeline(transaction=False) as pipeline:
             for name, result in results.items():
                 pipeline.set(self._results + name, json.dumps(asdict(result)), ex=seconds)

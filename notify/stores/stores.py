@@ -1,4 +1,10 @@
-"""``Stores``: one Redis client, one SQL engine and one publisher, and the stores built on them."""
+"""``Stores``: the object through which a process reaches RabbitMQ, Redis and the SQL database.
+
+It holds one Redis client, one SQL engine and one RabbitMQ publisher. Each of its other properties
+is a store: a class that reads and writes one kind of data over those connections, such as
+``people``, or ``ledger`` for the delivery state of each notification. Everything is created on
+first use, so a process connects only to the servers that it needs.
+"""
 
 import threading
 from contextlib import ExitStack, closing

@@ -1,11 +1,14 @@
-"""The files of templates, so that a waiting run or a batch can be rendered after they changed.
+"""Keeps past versions of templates in Redis, so that they can be rendered after their files change.
+
+A run (one workflow sent to one person) may wait for a long time, and a batch (a job that sends to
+each row of a file) may be resumed. Both need the template as it was when they were accepted.
 
     template:VERSION         the packed files of one version
     template-history:NAME    the versions that workers have read, by when they last were current
     template-file:HASH       the versions with which a file of recipients was sent
 
-A publisher can supply a version's files, but only workers add to a history. A version that only a
-publisher has therefore renders nothing but the runs that name it.
+A program that publishes runs can supply a version's files, but only workers add to a history. A
+version that only a publisher has is therefore used only for the runs that name it.
 """
 
 import time
@@ -14,13 +17,14 @@ from typing import Any, Final
 
 from notify.stores.redis.connection import Command, Replication, SharedRedis
 
-# A ``send_at`` may be five years ahead, and its run may then wait and be replayed.
+# Seconds to keep a version: six years. A run can be scheduled five years ahead, and may then wait
+# or be sent again after a failure.
 _KEPT: Final = 6 * 366 * 86400
 _MAX_HISTORY: Final = 50
 
 
 class TemplateVersions:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """The stored versions of templates. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis
@@ -28,11 +32,11 @@ class TemplateVersions:
         self._prefix = prefix
 
     def keep(self, version: str, packed: str, *, current_of: str | None = None) -> None:
-        """Stores a version. With ``current_of``, it also becomes the newest of that template."""
+        """Stores a version's files. ``current_of`` names a template whose newest version it is."""
         self.keep_all([(version, packed, current_of)])
 
     def keep_all(self, versions: Iterable[tuple[str, str, str | None]]) -> None:
-        """Like ``keep`` with each of these arguments, in one round trip."""
+        """Like ``keep`` for each tuple of (version, packed, current_of), in one round trip."""
         commands: list[Command[Any]] = []
         for version, packed, current_of in versions:
             commands.append(Command("SET", self._key(version), packed, "EX", _KEPT))

@@ -1,4 +1,8 @@
-"""Waits for the servers at a process's start, on platforms that start everything at once."""
+"""Lets a starting process wait for RabbitMQ, Redis and the database, instead of failing.
+
+Container platforms start all services at once, so a server may not be ready yet. The environment
+variable NOTIFY_WAIT_FOR_SERVERS switches the waiting on.
+"""
 
 import logging
 import time
@@ -20,10 +24,11 @@ _PAUSE: Final = 1.0
 
 
 def when_available(attempt: Callable[[], _T], *, declares: bool = False) -> _T:
-    """Calls ``attempt``; with NOTIFY_WAIT_FOR_SERVERS, until its servers and queues are there.
+    """Returns the result of ``attempt``, retrying each second while a server or a queue is missing.
 
-    What waiting cannot mend is raised: a refused login or certificate, a ``ConfigError``, and a
-    ``TopologyMismatch`` if the caller ``declares`` the topology itself.
+    Without NOTIFY_WAIT_FOR_SERVERS, there is only one call. Errors that waiting cannot fix are
+    always raised: a refused login or certificate, a ``ConfigError``, and a ``TopologyMismatch`` if
+    the caller ``declares`` the queues itself.
     """
     if not waits_for_servers():
         return attempt()
@@ -50,7 +55,11 @@ def _is_lasting(error: Unavailable) -> bool:
 
 
 def _summary(error: Unavailable | TopologyMismatch) -> str:
-    """One line. An empty virtual host has a hundred differences, and the remedy comes last."""
+    """Describes the error in one line.
+
+    An empty virtual host differs from the topology in about a hundred ways, so only the first
+    difference is shown, with the last entry, which is the remedy.
+    """
     if isinstance(error, TopologyMismatch) and len(error.differences) > 2:
         first, *others, remedy = error.differences
         return f"{first}, and {len(others)} more differences; {remedy}"

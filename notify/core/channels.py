@@ -1,4 +1,4 @@
-"""The channels, each described once.
+"""The table of channels (SMS, email, push and so on), with their recipients and content fields.
 
 Every list of channels derives from ``CHANNEL_SPECS``: the checks of a notification, template files,
 configuration types, command-line choices, the API's schema, queues, metrics ports, and a person's
@@ -44,7 +44,9 @@ class RecipientKind:
     example: str
     """A valid recipient, with which the samples of templates are checked."""
     nobody: str
-    """A valid recipient that cannot exist, for heartbeats."""
+    """A valid recipient that cannot exist, for heartbeats (synthetic messages that test a
+    queue).
+    """
     noun: str = "address"
     """The word for such a recipient in help texts."""
 
@@ -111,8 +113,9 @@ class ChannelSpec:
     """Whether the receipt ``delivered`` outranks ``undelivered`` in either order, because each of
     the recipient's devices reports on its own."""
     needs_opt_in: bool = False
-    """Whether a person's address records their consent to the channel. Replacing the person then
-    changes that address only if it is given."""
+    """Whether storing a person's address on this channel records their consent to it. A request
+    that replaces the person's data then leaves that address alone, unless it gives one.
+    """
     title: str = ""
     """The channel's display name. By default, pages show the capitalised name."""
     position: int = 100
@@ -158,7 +161,8 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         raw_payload=True,
         position=6,
     ),
-    # A run. Its template is a workflow, and ``data`` has the variables, which the worker renders.
+    # The channel of runs, which send a workflow to one person. The template is the workflow, and
+    # ``data`` has the variables with which the worker renders it.
     "person": ChannelSpec(
         recipient=PERSON_ID,
         content={},
@@ -216,7 +220,7 @@ PREFERENCE_CHANNELS: Final = tuple(
         key=lambda name: CHANNEL_SPECS[name].position,
     )
 )
-"""The channels that a workflow can use and a person can switch off, in the order of pages."""
+"""The channels that a workflow can use and a person can switch off, in the order of display."""
 ADDRESS_CHANNELS: Final = tuple(
     name for name in PREFERENCE_CHANNELS if CHANNEL_SPECS[name].recipient not in (DEVICE, PERSON_ID)
 )

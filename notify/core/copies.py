@@ -1,8 +1,9 @@
 """The outcomes of an email's copies (``cc`` and ``bcc``).
 
-An email is sent once, to its recipient and all remaining copies together. Its state is that of the
-recipient, and each copy has a state of its own. A copy that cannot go with the recipient's email,
-through no lasting fault of its own address, is sent separately, as a notification of its own.
+An email is sent once, to its main recipient and all its copies together, except for copies that
+must be left out. The email's state is that of the main recipient, and each copy has a state of its
+own. If a copy cannot go with that email, but nothing is permanently wrong with its address, it is
+sent separately, as a notification of its own.
 """
 
 import hashlib
@@ -14,7 +15,9 @@ from typing import Any, Final
 COPIES_SENT: Final = "copies_sent"
 """The code of a failure in which the provider refused the recipient, but took every copy."""
 SOME_COPIES_SENT: Final = "some_copies_sent"
-"""Likewise, if only some copies were sent. The record of a failure does not say which."""
+"""The code of a failure in which the provider refused the recipient, and took only some copies. The
+record of the failure does not say which.
+"""
 SEPARATE: Final = "separate"
 """The stored code, and the state, of a copy that was queued as a notification of its own."""
 _SEPARATE_ID: Final = re.compile("(.+):copy-[0-9a-f]{16}")
@@ -62,7 +65,7 @@ def separate_id(email_id: str, recipient_key: str) -> str:
 
 
 def copied_id(id: str) -> str | None:
-    """The email's id in the id of its separate copy; None for any other id."""
+    """Returns the original email's id, given the id of a separately sent copy; otherwise None."""
     found = _SEPARATE_ID.fullmatch(id) if ":copy-" in id else None
     return found[1] if found else None
 

@@ -2,7 +2,9 @@
 
 A dead letter reaches the queue ``notify.dead`` in one of two ways. A worker that gives up publishes
 one (``from_envelope``, ``encode``), or RabbitMQ dead-letters the original message. The archiver
-calls ``read``, which accepts both and anything else, so that no message is lost.
+(the process that writes to the SQL archive) calls ``read``, which accepts both and anything else,
+so that no message is lost. An operator can then inspect the dead letter and replay it, which sends
+it again as the next generation of its id.
 """
 
 import base64
@@ -64,9 +66,13 @@ class DeadLetter:
     raw: bytes | None = None
     trace: str | None = None
     moved: bool = False
-    """The value of ``Envelope.moved``. The archive keeps it only in the letter's record."""
+    """Whether the notification was moved to the bulk queues. The archive keeps this only in the
+    notification's record, and not with the dead letter.
+    """
     is_second_try: bool = False
-    """The value of ``Envelope.is_second_try``, which the archive keeps in the same way."""
+    """Whether this was a second try of an undelivered message, through another provider. The
+    archive keeps this only in the record too.
+    """
 
     @property
     def kind(self) -> Kind:
@@ -88,7 +94,7 @@ class DeadLetter:
 
     @property
     def is_secret(self) -> bool:
-        """Whether its template was marked as secret. Only its notification has that label."""
+        """Whether the template was marked as secret. That label is in ``notification`` only."""
         labels = (self.notification or {}).get("labels")
         return isinstance(labels, Mapping) and InternalLabels(labels).is_secret
 
@@ -132,7 +138,8 @@ def from_envelope(
 def identity(letter: DeadLetter, *, accepted: datetime | None = None) -> str:
     """A key that is equal for two copies of the same dead letter.
 
-    With the time at which it was ``accepted``, it differs from that of another use of its id.
+    If an id was reused for a new notification, passing the time at which that was ``accepted``
+    gives its dead letter a different key.
     """
     if letter.id is None:
         content = b"raw\0" + (letter.raw if letter.raw is not None else b"")

@@ -1,11 +1,17 @@
-"""Parents and children. One request becomes a family of notifications:
+"""The relations between a notification and those that it produces: their ids, labels and history.
+
+One request can become a family of notifications:
 
     broadcast ─► run ─► message          event ─► delivery
                   └─► digest ─► message
 
+A broadcast sends a workflow to many people, and a run sends it to one person, as messages on
+channels such as SMS. A digest combines several runs for one person, which are its items. An event
+goes to a customer's webhook endpoints, with one delivery for each.
+
 A child's id derives from its parent's, and its labels name its parent. An unrelated notification
-may have taken that id, so only what names the parent counts as its child. A digest has no single
-parent: it is shared by the runs that are its items, whose histories name it.
+may have taken that id, so only a notification whose labels name the parent counts as its child. A
+digest has no single parent. The history (the stored list of events) of each of its items names it.
 """
 
 import hashlib
@@ -41,13 +47,20 @@ def parent_id(id: str, labels: Mapping[str, str] | None) -> str | None:
 
 
 def is_numbered_after(id: str, first_id: str | None) -> bool:
-    """Whether the id is that of a further recipient of the finished email ``first_id``."""
+    """Whether ``id`` is ``first_id`` followed by a colon and a number.
+
+    A ready-made MIME email becomes one notification for each recipient, and the recipients after
+    the first get such ids.
+    """
     start, _, number = id.rpartition(":")
     return start == first_id and number.isdecimal()
 
 
 def is_further_recipient(id: str, first_id: str | None) -> bool:
-    """Like ``is_numbered_after``, but also for the ids of one application's email by SMTP."""
+    """Whether ``id`` can belong to another recipient of the same email as ``first_id``.
+
+    That is so if it ``is_numbered_after`` that id, or if one application submitted both by SMTP.
+    """
     application, is_smtp, _ = id.partition(":smtp-")
     is_sibling = is_smtp and first_id and first_id.startswith(f"{application}:smtp-")
     return bool(is_sibling and id != first_id) or is_numbered_after(id, first_id)
@@ -79,13 +92,14 @@ def parent_kind(kind: Kind, labels: Mapping[str, str] | None) -> Kind | None:
 def child_request_hash(parent_hash: str, id: str) -> str:
     """The request hash of a message or a delivery, from its parent's content hash.
 
-    With it, a copy that is made later, or from an edited template, is a duplicate and no conflict.
+    A request hash decides whether a second use of an id is a duplicate or a conflict. With this
+    one, a child that is built again later, even from an edited template, is a duplicate.
     """
     return hashlib.sha256(f"{parent_hash} {id}".encode()).hexdigest()[:16]
 
 
 def run_id(broadcast_id: str, key: str) -> str:
-    """The id of a broadcast's run to the person with this hash."""
+    """Returns the id of a broadcast's run to the person whose id has the hash ``key``."""
     return f"{broadcast_id}:p{key[:24]}"
 
 
@@ -141,14 +155,17 @@ def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
 
 
 def joined_digest(item_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
-    """The digest that a run has joined, or was taken out of. It may have been split since."""
+    """Returns the id of the digest that a run has joined or was taken out of, or None.
+
+    That digest may since have been split, which can move the item; see ``moved_to``.
+    """
     kinds = HistoryKind.DIGEST, HistoryKind.WITHDRAWN
     named = [str(each.get("code") or "") for each in history if each.get("reason") in kinds]
     return next((each for each in reversed(named) if each not in ("", item_id)), None)
 
 
 def splits(digest_id: str, history: Iterable[Mapping[str, Any]]) -> list[HistoryEvent]:
-    """The events in which a digest has split off a part."""
+    """Returns the history events in which a digest has moved some of its items to a new digest."""
     return [each for each in map(read_event, history) if each.part.startswith(f"{digest_id}-")]
 
 
@@ -161,7 +178,7 @@ def split_from(digest_id: str) -> list[str]:
 def moved_to(item_id: str, digest_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
     """Returns the id of the split-off digest to which an item was moved, or None.
 
-    0.4 and earlier did not store that.
+    Releases up to 0.4 did not store which items were moved, so their histories give None.
     """
     return next((each.part for each in splits(digest_id, history) if item_id in each.ids), None)
 

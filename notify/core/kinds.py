@@ -1,7 +1,9 @@
-"""``Kind``: the type of a notification, which is derived here and never stored.
+"""``Kind``: the type of a notification, such as a plain message or a workflow for one person.
 
-Notifications, envelopes, records and dead letters have it as their ``kind``. Dispatch on it with a
-``match`` that ends in ``assert_never``, so that mypy finds a forgotten case.
+One class, ``Notification``, serves for all types. The kind is never stored: this module derives it
+from a notification's id, channel, recipient and labels. Notifications, envelopes, records and dead
+letters have the result as their ``kind``. Dispatch on it with a ``match`` that ends in
+``assert_never``, so that mypy finds a forgotten case.
 """
 
 from collections.abc import Mapping
@@ -46,7 +48,7 @@ class Kind(StrEnum):
 
 
 WORKFLOW_KINDS: Final = frozenset({Kind.RUN, Kind.DIGEST, Kind.BROADCAST})
-"""The kinds that name a workflow, and that the router evaluates."""
+"""The kinds that name a workflow, which a worker evaluates instead of calling a provider."""
 PARENT_KINDS: Final = WORKFLOW_KINDS | {Kind.EVENT}
 
 
@@ -60,7 +62,8 @@ def kind_from_fields(
 ) -> Kind:
     """Derives the kind of a complete notification.
 
-    A publisher cannot make it fan out by setting a label.
+    Whether it fans out to many recipients depends on its fields, so a publisher cannot cause that
+    by setting a label.
     """
     if channel == "webhook" and tenant is not None:
         is_event = is_tenants_address(recipient, tenant)

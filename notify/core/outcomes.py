@@ -2,8 +2,11 @@
 
 A provider returns ``Accepted`` or raises a ``DeliveryFailure``. Each failure has a ``Reason`` from
 a closed set, which is also the metric label, the archive's filter and the runbook's heading.
-``decide`` turns the outcome into ``Done``, ``Retry`` or ``Dead``. It does no I/O: time and
-randomness are arguments.
+``decide`` turns the outcome into ``Done``, ``Retry`` or ``Dead``, which gives the notification up
+as a dead letter. It does no I/O: time and randomness are arguments.
+
+A failure also says whether another provider may be tried, and whether it counts for the provider's
+circuit breaker, which pauses a provider that keeps failing.
 """
 
 import math
@@ -76,8 +79,8 @@ class Reason(StrEnum):
     NOT_ON_ALLOWLIST = "not_on_allowlist"
 
 
-# After these failures another provider may succeed, and many of them open the breaker. All other
-# reasons concern one message or one recipient.
+# After these failures another provider may succeed, and a series of them opens the circuit breaker.
+# All other reasons concern one message or one recipient.
 PROVIDER_FAULTS: Final = frozenset(
     {
         Reason.CONNECTION_FAILED,
@@ -112,7 +115,7 @@ class FaultScope(StrEnum):
 
 
 def usual_fault(reason: Reason) -> FaultScope:
-    """Returns the fault of a failure whose provider has named only the reason."""
+    """Returns the default ``FaultScope`` of a failure with this reason."""
     if reason == Reason.PROVIDER_DENIED:
         return FaultScope.ACCOUNT
     return FaultScope.OUTAGE if reason in PROVIDER_FAULTS else FaultScope.MESSAGE
@@ -120,7 +123,7 @@ def usual_fault(reason: Reason) -> FaultScope:
 
 # The code of a failure in which the provider accepted only some parts of a long SMS.
 PARTLY_ACCEPTED: Final = "partly_accepted"
-# The code of a notification that its recipient's throttle has capped.
+# The code of a notification that was stopped by the limit on messages to one recipient.
 FLOOD: Final = "flood"
 
 
@@ -281,7 +284,7 @@ class CannotSend(PermanentFailure):
 
 
 class LeftToOthers(CannotSend):
-    """A conversion would lose something that the providers ``others`` could send whole."""
+    """This provider would have to convert a MIME email and lose a part of it, unlike ``others``."""
 
     others: frozenset[str] = frozenset()
 
@@ -303,9 +306,10 @@ Outcome = Accepted | DeliveryFailure
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """A run has nothing to do before ``until``. Waiting does not use up a retry.
+    """The outcome of a run (one workflow sent to one person) that is idle before ``until``.
 
-    If the run watches messages, it is evaluated again within ``check_after`` seconds.
+    Waiting does not use up a retry. If the run waits for the outcomes of its messages, it is
+    evaluated again within ``check_after`` seconds.
     """
 
     until: datetime
@@ -314,7 +318,7 @@ class Waiting:
 
 @dataclass(frozen=True, slots=True)
 class Routed:
-    """A run has finished."""
+    """The outcome of a run that has taken its last step."""
 
 
 def no_provider_can_send(causes: Mapping[str, str]) -> CannotSend:
@@ -330,7 +334,7 @@ def overall_outcome(outcomes: Mapping[str, Outcome], *, untried: bool) -> Outcom
     that might send the notification was not available.
     """
     *earlier, last = outcomes.values()
-    # A greylisting server will probably take the retry, whatever the standby has said.
+    # A greylisting server will probably accept the retry, whatever the later provider has said.
     if isinstance(last, PermanentFailure) and not last.suppress:
         for each in earlier:
             if isinstance(each, TemporaryFailure) and each.reason is Reason.GREYLISTED:
@@ -429,8 +433,9 @@ def decide(
 
     ``attempt`` counts from 1 and leaves out rate-limited and early attempts. ``refusals`` is the
     number of rate-limited attempts directly before this one. ``outage_delay`` is the longest wait
-    in an outage of the provider, unless it asks for more or may have taken the notification.
-    ``all_failing`` says that every provider for the notification has a streak of failures.
+    during an outage of the provider, unless the provider asks for more or may have taken the
+    notification. ``all_failing`` says that every provider that could send the notification is
+    failing repeatedly.
     """
     if not isinstance(outcome, DeliveryFailure):
         return Done()

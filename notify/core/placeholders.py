@@ -1,6 +1,12 @@
-"""Recipients that stand for something else: an audience, a tenant's endpoints, or a callback.
+"""Placeholder recipients, for notifications that have no single real address when they are queued.
 
-They are stored, and never change. RFC 2606 reserves the name "invalid", so none is a real address.
+Every notification needs a ``recipient``. A broadcast to many people has a fixed placeholder. A
+webhook for a tenant (a customer organization) has a URL that names the tenant, and perhaps one of
+its endpoints. A callback (a status report to an application) has a URL that names the application.
+The worker looks up the real recipients when it handles the notification.
+
+Placeholders are stored, so their form must not change. All use the domain "invalid", which RFC 2606
+reserves, so none is a real address.
 """
 
 from typing import Final
@@ -12,7 +18,7 @@ _ROOT: Final = f"https://{ENDPOINT_HOST}/"
 
 
 def address_of(tenant: str, endpoint: str = "") -> str:
-    """The recipient of a tenant's events, or of the deliveries to one of its endpoints."""
+    """Returns the placeholder URL for all of a tenant's endpoints, or for the given one."""
     return f"{_ROOT}{tenant}/{endpoint}" if endpoint else _ROOT + tenant
 
 

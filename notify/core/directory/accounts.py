@@ -1,4 +1,9 @@
-"""An account: a tenant's own values and secrets for one provider, and whether it works. Pure."""
+"""The value types of accounts: a tenant's own settings and secrets for one provider.
+
+A tenant (a customer organization) can have its messages sent through its own account at a vendor,
+such as its own Twilio account. ``AccountValues`` is what the tenant supplies, ``StoredAccount`` is
+the form in Redis, and ``AccountHealth`` says whether sending through the account works.
+"""
 
 import hashlib
 import json
@@ -8,14 +13,19 @@ from typing import Final
 
 ACCOUNT_CHANNELS: Final = ("sms", "whatsapp", "email")
 FAILURES_IN_A_ROW: Final = 3
-"""So many failures without a success make an account ``failing``. One denial does too."""
+"""The number of consecutive failures that make an account ``failing``. A single failure is enough
+if the provider has denied the account.
+"""
 MOST_OPEN: Final = 4096
-"""So many accounts of a channel are kept in a worker's memory, at about 6 kB each."""
+"""The most accounts per channel that a worker keeps in memory. Each takes about 6 kB."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountValues:
-    """What a tenant supplies, by the profile's names. It is stored encrypted."""
+    """The settings and secrets that a tenant supplies, which are stored encrypted.
+
+    Their names are those in the provider's profile, the file that describes the vendor's API.
+    """
 
     values: Mapping[str, str] = field(default_factory=dict)
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -28,7 +38,7 @@ class AccountValues:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StoredAccount:
-    """An account as its tenant's hash has it. Times are microseconds.
+    """An account as it is stored in its tenant's hash in Redis. Times are in epoch microseconds.
 
     A deleted account stays, with nothing but its channel and ``deleted_at``, to stop the messages
     that were queued for it.
@@ -40,12 +50,14 @@ class StoredAccount:
     """The encrypted ``AccountValues``."""
     has_secrets: bool = False
     numbers: tuple[str, ...] = ()
-    """The keys under which the index finds its tenant."""
+    """The account's phone numbers, as keys of the index that finds the tenant for an incoming
+    reply.
+    """
     changed_at: int = 0
-    """When it was last stored. Encrypting it again does not count."""
+    """When the account was last stored. Encrypting it again does not count."""
     values_hash: str = ""
     values_at: int = 0
-    """Since when it has had its present ``values``."""
+    """When the account got its present ``values``."""
     deleted_at: int = 0
 
 
@@ -55,11 +67,15 @@ class AccountHealth:
 
     is_failing: bool = False
     trial_in: float | None = None
-    """The seconds until the next trial if its breaker is open, and otherwise None."""
+    """If the account's circuit breaker is open, the seconds until the next trial send; otherwise
+    None.
+    """
     is_refusing: bool = False
-    """Whether the breaker is open for a refusal, which a message may have caused."""
+    """Whether the breaker has opened because of a refusal, which one bad message may have
+    caused.
+    """
     is_slowed: bool = False
-    """Whether the provider has recently asked it for a lower rate."""
+    """Whether the provider has recently asked this account to send more slowly."""
 
 
 HEALTHY: Final = AccountHealth()

@@ -1,7 +1,11 @@
-"""Changes to people, tenants, subscriptions and suppressions, and the state they add up to. Pure.
+"""The entries of the change log, and the replay that rebuilds the current state from them.
 
-A *subject* is one hash in Redis, named by its key without the prefix. The archive keeps each
-subject's changes, and ``fold`` replays them to restore the hash.
+People, tenants (customer organizations), subscriptions and suppressions (blocked addresses) are
+stored as hashes in Redis. Every write to such a hash is also logged as a ``Change``, and the SQL
+archive keeps the log. If Redis loses its data, ``fold`` replays the changes to restore each hash.
+
+A *subject* is one such hash, named by its Redis key without the installation's prefix. An erasure
+deletes the data of a person or an address on request. Nothing here does I/O.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,6 +23,7 @@ from notify.core.directory.suppression_causes import (
     without_causes,
 )
 
+# The prefixes of the subjects' names, one for each type of subject.
 PEOPLE: Final = "person:"
 DEVICES: Final = "device:"
 SUPPRESSIONS: Final = "b:"
@@ -32,9 +37,11 @@ PROVIDER_MODES: Final = "provider-mode:"
 SCHEDULE_STOPS: Final = "schedule-stop:"
 SEQUENCES: Final = "sequence:"
 EXPIRING_SUBJECTS: Final = (CANCELLATIONS, ERASURE_MARKS, PROVIDER_MODES, SCHEDULE_STOPS, SEQUENCES)
-"""The key prefixes of the subjects that stop a send and later expire."""
+"""The prefixes of the subjects that stop sends for a limited time, such as cancellations."""
 ERASED: Final = "erased"
-"""The action of an erasure, and the recipient of a suppression that has only its hash."""
+"""The ``action`` of an erasure. It also replaces the address in a suppression, once only the
+address's hash remains.
+"""
 BY_RECIPIENT: Final = "recipient ("
 """The prefix of a change's author if the recipient made the change, as in "recipient (START)"."""
 
@@ -47,7 +54,9 @@ class ChangeMode(StrEnum):
     REPLACE = "replace"
     """The fields become exactly ``set``."""
     SUPPRESS = "suppress"
-    """Adds the causes of the suppression in ``set``."""
+    """Adds the causes (such as a bounce or a STOP) of the suppression in ``set`` to the stored
+    ones.
+    """
     FORGET = "forget"
     """Keeps only the fields that start with a text in ``keep``, and writes those in ``set``."""
 
@@ -79,7 +88,11 @@ class SubjectState:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ErasureNote:
-    """The record of an erasure: the erased hashes, and the entries for the archive's list."""
+    """The record of one erasure: the hashes that were erased, and data for the archive's audit
+    list.
+
+    ``keys`` are the erased hashes, and ``people`` the hashes of the erased people's ids.
+    """
 
     at: int
     """The time of the erasure, in epoch microseconds."""
@@ -87,11 +100,15 @@ class ErasureNote:
     counts: Mapping[str, int]
     salt: str
     proofs: Sequence[str]
-    """A proof of erasure for each id and address, beginning with the one that the request named."""
+    """A salted hash of each erased id and address, by which its erasure can be proved later. The
+    one that the request named comes first.
+    """
     keys: Sequence[str]
     people: Sequence[str]
     mentions: Sequence[int]
-    """The numbers of the erased dead letters that only a search could find."""
+    """The numbers of the erased dead letters (failed notifications) that only a text search could
+    find.
+    """
 
 
 def person_subject(key: str) -> str:
@@ -103,9 +120,10 @@ def suppression_subject(channel: str, key: str) -> str:
 
 
 def erased_with(states: Iterable[SubjectState]) -> set[str]:
-    """Returns erased people's subscriptions, and deleted tenants' endpoints and wording.
+    """Returns the subjects that were deleted together with an erased person or a deleted tenant.
 
-    These are removed with their owner, which leaves no row of their own in the archive.
+    These are a person's subscriptions, and a tenant's endpoints and custom texts. Their deletion
+    has no entry of its own in the log, so it must be inferred from the owner's state.
     """
     return {
         dependent + each.subject.removeprefix(family)
@@ -120,9 +138,10 @@ def erased_with(states: Iterable[SubjectState]) -> set[str]:
 
 
 def suppressions_erased_with(states: Iterable[SubjectState]) -> dict[str, datetime | None]:
-    """Returns the time of each erasure, by the suppressions that its address could have had.
+    """Maps each suppression that an erased address could have had to the time of the erasure.
 
-    One that was lifted before the erasure has left no row in the archive.
+    All channels are listed, because a suppression that was lifted before the erasure has left no
+    row in the archive.
     """
     return {
         suppression_subject(channel, each.subject.removeprefix(ERASURE_MARKS)): each.at
@@ -135,7 +154,8 @@ def suppressions_erased_with(states: Iterable[SubjectState]) -> dict[str, dateti
 def fold(changes: Iterable[Change]) -> dict[str, str]:
     """Returns a subject's fields after its changes, which are given oldest first.
 
-    A change may have been made while Redis had lost the earlier ones. It then merges with them.
+    A change may have been made while Redis had lost the earlier ones. Replaying them all merges
+    that change with the lost data.
     """
     fields: dict[str, str] = {}
     for change in changes:

@@ -1,4 +1,9 @@
-"""The headers that an endpoint's server requires, such as ``Authorization``. Pure."""
+"""Validates the custom HTTP headers of a webhook endpoint, such as ``Authorization``.
+
+A customer can register headers that its server requires, and Notify sends them with each webhook to
+that endpoint. The values are secrets, so this module also lists the texts to redact from a
+response.
+"""
 
 import re
 from base64 import b64decode

@@ -1,13 +1,14 @@
-"""Tenants' webhook endpoints, and the events that are sent to them. Pure.
+"""The webhook endpoints of tenants (customer organizations), and the events that are sent to them.
 
-Both an event and its deliveries are webhooks with a ``tenant``, and with a recipient that stands
-for the real URLs:
+An application publishes an *event*, such as "invoice.paid", for a tenant. A worker turns it into
+one *delivery* for each of the tenant's endpoints that wants that type. Both are notifications on
+the channel ``webhook``, with a placeholder as their recipient:
 
     https://endpoint.notify.invalid/TENANT            an event, which a worker fans out
     https://endpoint.notify.invalid/TENANT/ENDPOINT   its delivery to one endpoint
 
-So no URL and no secret is ever queued or archived, and holds, streaks of failures and disabling
-concern one endpoint, whoever else has its URL.
+So no real URL and no secret is ever queued or archived. Pausing, counting failures and disabling
+also apply to one endpoint only, even if another endpoint has the same URL.
 """
 
 import re
@@ -41,13 +42,16 @@ MAX_EVENT_BYTES: Final = 131_072
 ROTATION: Final = timedelta(days=1)
 """How long the previous secret still signs deliveries after a rotation."""
 MISSED_WINDOW: Final = timedelta(days=7)
-"""How long after an endpoint was disabled each of its events is still kept as a dead letter."""
+"""For how long after an endpoint was disabled its deliveries are still kept as dead letters, from
+which they can be sent again.
+"""
 
 _ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 _TYPE: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}")
 _PATTERN: Final = re.compile(rf"\*|{_TYPE.pattern}(?:(?<=\.)\*)?")
 _MAX_CHAT_TEXT: Final = 1800
-# No event can imitate this: its delivery's id ends with an endpoint's, which cannot begin so.
+# Marks the id of a probe. An ordinary delivery's id cannot end like this, because it ends with an
+# endpoint's id, which never begins with "_".
 _PROBE_SUFFIX: Final = ":_once"
 
 
@@ -55,7 +59,7 @@ _PROBE_SUFFIX: Final = ":_once"
 class Credentials:
     """An endpoint's URL, signing secrets and headers, which are stored encrypted.
 
-    ``previous`` signs beside ``secret`` until ``previous_until``.
+    After a rotation, the ``previous`` secret also signs each request, until ``previous_until``.
     """
 
     url: str = field(repr=False)
@@ -65,7 +69,7 @@ class Credentials:
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     def signing_keys(self, now: float) -> dict[str, str]:
-        """The secrets that sign now, by their names in the profile."""
+        """Returns the secrets that sign a request at this time, as "secret" and "previous"."""
         previous = self.previous if now < self.previous_until else None
         return {k: v for k, v in {"secret": self.secret, "previous": previous}.items() if v}
 

@@ -1,4 +1,9 @@
-"""Finds the stop word or the start word in an SMS reply. Pure."""
+"""Recognizes keywords in a person's reply to an SMS or a chat message.
+
+A stop word, such as STOP, opts the person out, and a start word opts them in again. People rarely
+send the bare word, so "Stop texting me please" counts too, while "Stop by tomorrow" does not.
+``is_answer`` does the same for the words that answer a question, such as YES.
+"""
 
 import re
 import unicodedata
@@ -7,10 +12,11 @@ from typing import Final
 
 from notify.core.text.normal_forms import normalized
 
-# "Please cancel" is more likely about an appointment than about all SMS.
+# These stop words count only as the whole reply. "Please cancel" is more likely about an
+# appointment than about all SMS.
 _ONLY_ALONE: Final = ("CANCEL", "END")
-# The sender chooses a button's label, so these refer to its question: "Cancel" a visit, "Revoke" a
-# login, or "Start" a survey.
+# These are no keywords on a button. The sender chooses a button's label, so they answer the
+# message's question: "Cancel" a visit, "Revoke" a login, or "Start" a survey.
 _NOT_ON_BUTTONS: Final = (*_ONLY_ALONE, "QUIT", "REVOKE", "START")
 _COURTESY: Final = (
     *("PLEASE", "PLS", "PLZ", "KINDLY", "SORRY", "HI", "HELLO", "CHEERS"),
@@ -31,6 +37,7 @@ _COURTESY_IN_ANSWERS: Final = (
     *("GRACIAS", "MUCHAS GRACIAS", "POR FAVOR", "HOLA", "GRAZIE", "PER FAVORE", "CIAO"),
     *("OBRIGADO", "OBRIGADA", "BEDANKT", "DANK JE", "DANK U", "GRAAG"),
 )
+# Words that may qualify an answer. After a dash, they are not taken for the name in a signature.
 _RESERVATIONS: Final = frozenset(
     (
         *("NO", "NOT", "CANNOT", "BUT", "MAYBE", "PROBABLY", "LATE", "LATER", "TOMORROW"),
@@ -116,7 +123,7 @@ def _casts_doubt(character: str) -> bool:
 
 
 def _phrases(words: str, known: Collection[str]) -> list[str]:
-    """Splits words into known phrases. Returns none if anything else is among them."""
+    """Splits a text into known phrases. Returns an empty list if it contains anything else."""
     longest_first = "|".join(map(re.escape, sorted(known, key=len, reverse=True)))
     phrases: list[str] = re.findall(rf"(?:{longest_first})(?!\S)|\S+", words)
     return phrases if all(each in known for each in phrases) else []

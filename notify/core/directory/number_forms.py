@@ -1,6 +1,8 @@
 """The two forms in which networks write a Mexican, Argentine or Brazilian mobile number.
 
-The forms have different hashes, so whatever concerns the phone as a whole is done for each.
+One form has an extra digit after the country or area code, and both reach the same phone. Notify
+stores opt-outs and other data under a hash of the number, which differs between the forms. So
+anything that concerns the phone itself must be done for each form.
 """
 
 import re

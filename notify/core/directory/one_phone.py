@@ -1,7 +1,8 @@
-"""One phone: a person's ``sms`` and ``whatsapp`` are the same number. Pure.
+"""Decides when a change of a person's SMS number also removes their WhatsApp number.
 
-Another number for SMS then means that the WhatsApp number is no longer the person's. The opt-in
-was given for that number, so it does not move to the new one.
+If a person's ``sms`` and ``whatsapp`` addresses are the same number, they have one phone. A new
+number for SMS then means that the old number is no longer theirs, so it is removed for WhatsApp
+too. It is not replaced by the new number, because the person opted in to WhatsApp only for the old.
 """
 
 from collections.abc import Mapping
@@ -10,12 +11,14 @@ from typing import Final
 from notify.core.directory.number_forms import all_forms
 
 FORMER_SMS: Final = "former_sms"
-"""The stored field that keeps a removed ``sms`` for as long as it is the WhatsApp number."""
+"""The stored field that remembers a removed ``sms`` number for as long as it is the WhatsApp
+number. A new SMS number that is set later can then still be recognized as a change of phone.
+"""
 
 WHATSAPP_IF_LEFT: Final = "whatsapp-if-left"
-"""Among a logged change's deletions, it stands for ``whatsapp`` if ``leaves_whatsapp`` holds.
-
-During a restore, only the archive may have the numbers from which that follows.
+"""A marker among the deleted fields of a logged change: "delete ``whatsapp`` if ``leaves_whatsapp``
+is true". The decision is left to the replay of the log, because while Redis is being restored, only
+the SQL archive may have the person's earlier numbers.
 """
 
 
@@ -27,7 +30,7 @@ def shared_number(stored: Mapping[str, str]) -> str | None:
 
 
 def leaves_whatsapp(stored: Mapping[str, str], sms: str | None) -> bool:
-    """Whether the stored addresses have one phone, and ``sms`` is another number."""
+    """Whether setting this ``sms`` number gives up a phone that is also stored for WhatsApp."""
     if not sms or not shared_number(stored):
         return False
     return sms not in all_forms("whatsapp", stored["whatsapp"])

@@ -1,4 +1,11 @@
-"""A person: an id with addresses, devices, language, time zone, quiet hours and preferences."""
+"""A person: an id with addresses, devices, language, time zone, quiet hours and preferences.
+
+An application stores people under its own user ids, and can then send a workflow to a person
+instead of to an address. Such a request is called a run, and its field ``to`` can override the
+stored data. Preferences switch categories of notifications on or off, in general or for one tenant
+(a customer organization). An erasure deletes a person's data on request, and stops the
+notifications that were created before it.
+"""
 
 import hashlib
 import re
@@ -23,7 +30,7 @@ from notify.errors import InvalidNotification
 PERSON_FIELDS: Final = (*ADDRESS_CHANNELS, "language", "zone", "quiet")
 """The fields that say how and when a person is reached, apart from devices and preferences."""
 REPLACED_FIELDS: Final = tuple(name for name in PERSON_FIELDS if name not in OPT_IN_CHANNELS)
-"""Those that a person loses if they are stored again without them."""
+"""The fields that are removed if a request replaces the person's data and does not give them."""
 TO_FIELDS: Final = (*PERSON_FIELDS, "push")
 """The fields that a run's ``to`` may give in place of the stored values."""
 ALL_CHANNELS: Final = "*"

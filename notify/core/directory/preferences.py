@@ -1,4 +1,9 @@
-"""The names that preferences use, and the texts that explain a skipped notification."""
+"""The syntax of a category's name, and the texts that explain why a notification was skipped.
+
+A category, such as "newsletter", groups the notifications that a person can switch on or off with
+one preference. The texts tell an operator that such a preference, or the erasure of the person's
+data, has stopped a notification.
+"""
 
 import re
 from datetime import UTC, datetime
@@ -14,8 +19,8 @@ ERASED_TEXT: Final = "the person was erased"
 def opted_out_text(category: str, at: datetime | None, tenant: str | None = None) -> str:
     """Returns the explanation for a notification that a preference has stopped.
 
-    ``at`` is the time of the choice, or None if the default is off. ``tenant`` is the one to which
-    that choice or default belongs.
+    ``at`` is when the person switched the category off, or None if it is off by default. ``tenant``
+    is the customer organization to which that choice or default applies, if any.
     """
     what = f"{category} for {tenant}" if tenant else category
     if at is None:

@@ -1,6 +1,8 @@
-"""The ``name`` and ``properties`` of a person or a tenant: a few small values for templates.
+"""Validates the ``name`` and ``properties`` of a person or a tenant (a customer organization).
 
-They are untrusted text. Errors name the field, and never quote a value.
+Properties are a few small custom values, such as ``{"plan": "pro"}``, which templates print and the
+conditions of workflows test. They are untrusted and may be personal, so errors name the field and
+never quote a value.
 """
 
 import math
@@ -23,7 +25,8 @@ _FULL_WIDTH: Final = str.maketrans("\uff10\uff0e\uff0c", "0.,")
 _WHOLE_ZERO: Final = re.compile("[-+\u2212]?0")
 # Also as databases and spreadsheets write it with an exponent: 0E-8 and 0.00E+00.
 _DECIMAL_ZERO: Final = re.compile("[-+\u2212]?(?:0?[.,]0+|0)(?:[eE][-+][0-9]+)?")
-# "no" is also Norwegian, "f" a sex or a grade, and "0 %" needs its unit when it is printed.
+# Texts that may mean false or zero. They cause a warning, and are not converted: "no" is also the
+# code for Norwegian, "f" a sex or a grade, and "0 %" needs its unit when it is printed.
 _MAY_MEAN_FALSE: Final = re.compile(
     r"(?i:no|n|f|off|nein|non|nee|não)"
     r"|(?:[A-Z]{3}\s|R(?=\$))?\W*0(?:[.,]0+)?\W*(?:\s[^\W\d]{2,3}\.?)?"

@@ -1,4 +1,8 @@
-"""Quiet hours: spans of local time such as "22:00-07:00" or "SAT,SUN 00:00-24:00"."""
+"""Quiet hours: the times of day at which a person does not want to be disturbed.
+
+They are written as spans of local time, such as "22:00-07:00" or "SAT,SUN 00:00-24:00". This module
+parses the spans, and finds when the current quiet period ends, so that a message can wait for that.
+"""
 
 import re
 from collections.abc import Iterator

@@ -1,7 +1,12 @@
-"""A recipient's reply, as it travels from the API to the archiver.
+"""A recipient's reply to an SMS or a chat message, and the AMQP message in which it travels.
 
-A text for a callback has a queue of its own, which only a site with such a callback has. STOP,
-START and the other texts use the queue of receipts.
+The API receives a reply from the provider's webhook, and publishes it. The archiver (the process
+that writes to the SQL archive) acts on it. A ``Reply`` is a STOP or a START, which changes an
+opt-out. A ``ReplyText`` has the text, which may go to an application as a callback (a webhook), or
+may end a sequence of reminders.
+
+Texts for callbacks have a queue of their own, which exists only if such a callback is configured.
+STOP, START and all other texts share the queue of delivery receipts.
 """
 
 import json
@@ -38,16 +43,20 @@ class Reply:
     stop: bool
     at: datetime
     identity: str
-    # The messages of 0.7 lack the following fields.
+    # Messages that release 0.7 has queued lack the following fields.
     marketing: bool = False
     """Whether it stops or resumes only marketing."""
     also_for: tuple[str, ...] = ()
-    """The further channels for which it is stored."""
+    """The other channels on which the opt-out is stored too."""
     tenant: str | None = None
-    """The tenant whose account has got it. It is None at a shared provider, and empty at a provider
-    with accounts if no tenant is known to have the number."""
+    """The tenant (a customer organization) whose own account at the provider has received the
+    reply. It is None if the provider is shared by all tenants. It is empty if the provider has
+    tenants' accounts, but none is known to have the receiving number.
+    """
     receivers: tuple[str, ...] = ()
-    """The index's keys for the number that has got it, while its tenant is still to be found."""
+    """If the tenant is still to be looked up, the keys of the receiving number in the index of
+    accounts' numbers.
+    """
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
@@ -67,10 +76,12 @@ class ReplyText:
     """"stop" or "start", if the reply was recognised as such a keyword."""
     at: datetime
     received_at: datetime
-    """When Notify received the reply, by the site's clock, for comparison with an erasure."""
+    """When Notify received the reply, by the clock that all hosts share. It decides whether an
+    erasure of the sender's data covers the reply.
+    """
     identity: str
     """A hash that the vendor's repeats of this event share."""
-    # The messages of 0.6 lack the following fields.
+    # Messages that release 0.6 has queued lack the following fields.
     to: str | None = None
     has_media: bool = False
     part_reference: str | None = None
@@ -91,7 +102,10 @@ _FIELD_TYPES: Final = {each: get_type_hints(each) for each in (Reply, ReplyText)
 
 
 def is_in_conversation(record: NotificationRecord, reply: Reply | ReplyText) -> bool:
-    """Whether a message went through the reply's provider and, for an account, its tenant's."""
+    """Whether a message was sent by the channel and provider at which the reply has arrived.
+
+    If the reply came to a tenant's own account, the message must also be that tenant's.
+    """
     is_same = (record.channel, record.provider) == (reply.channel, reply.provider)
     return is_same and reply.tenant in (None, InternalLabels(record.labels).tenant)
 

@@ -1,13 +1,18 @@
-"""The causes of a suppression, and how the fields of its hash store them. Pure.
+"""The causes of a suppression, and how they are stored in its Redis hash.
 
-Each cause is one field, whose name says what it is, and whose value has its times. The fields
-``reason``, ``source``, ``by``, ``since`` and ``scope`` describe the widest cause, and ``locked`` is
-the time of the latest STOP or complaint. 0.7 and earlier releases stored only those. So
-whatever they say beyond the causes is a cause too.
+A suppression blocks messages to one address. It can have several causes at once, such as a bounce
+and an unsubscribe, and each cause is lifted separately. The widest cause is the one that blocks the
+most messages. The functions here convert between causes and the hash's fields, without I/O.
 
-A cause's tenant follows its purpose after an "@".
+Each cause is one field. Its name encodes what the cause is, and its value has the cause's times. If
+the cause applies to one tenant (a customer organization), the name has that tenant after the
+purpose and an "@". A cause has no comment of its own, so erasing personal data only has to remove
+the hash's one comment, which is in the field ``by``.
 
-A cause has no comment of its own: an erasure removes only ``by``.
+The summary fields ``reason``, ``source``, ``by``, ``since`` and ``scope`` describe the widest
+cause, and ``locked`` is the time of the latest STOP or complaint. Releases up to 0.7 stored only
+the summary. So if the summary says anything that no cause's field says, that is read as a further
+cause.
 """
 
 import re
@@ -32,8 +37,9 @@ EARLIER: Final = "earlier"
 """The origin of a cause that 0.7 or an earlier release has stored."""
 
 SuppressionScope = Literal["all", "optional"]
-"""The range of notifications that a suppression stops. "optional" spares urgent ones, and those of
-required categories."""
+"""Which notifications a suppression stops. "optional" lets urgent ones through, and those of
+required categories, which a person cannot opt out of.
+"""
 
 _COMPLAINT: Final = re.compile("complain|spam|abuse", re.IGNORECASE)
 _STOP_OR_COMPLAINT: Final = re.compile(rf"(?<![a-z])stop|{_COMPLAINT.pattern}", re.IGNORECASE)
@@ -86,26 +92,32 @@ class SuppressionCause:
     opted_out_at: datetime | None = None
     """For a STOP or a complaint, when the recipient last sent it."""
     purpose: str = ""
-    """For a STOP, the purpose of the provider that got it, if that is known."""
+    """For a STOP, the kind of messages that the receiving provider is configured to carry, if that
+    is known; see ``config.purposes``.
+    """
     origin: str = ""
     """``IMPORT``, ``EARLIER`` or empty."""
     tenant: str = ""
-    """The tenant whose account has got this opt-out. Empty if it concerns all messages."""
+    """The tenant whose own provider account received this opt-out, and whose messages it stops.
+    Empty if the cause applies to all messages.
+    """
 
     def concerns(self, tenant: str | None) -> bool:
-        """Whether it applies to a message of this tenant, or without one.
+        """Whether the cause applies to a message of this tenant; None is a message without a
+        tenant.
 
-        ``is_suppressed`` in the limits' scripts is the same for a message without a tenant.
+        The Lua function ``is_suppressed`` in ``stores.limits`` repeats this rule for messages
+        without a tenant.
         """
         return self.tenant in ("", tenant)
 
     def covers(self, other: "SuppressionCause") -> bool:
-        """Whether it stops at least what the other stops."""
+        """Whether this cause stops every message that the other cause stops."""
         return self.concerns(other.tenant) and self.scope in ("all", other.scope)
 
     @property
     def name(self) -> str:
-        """Its field. Causes with the same name are repeats."""
+        """The name of the cause's field in the hash. Two causes with the same name are the same."""
         purpose = f"{self.purpose}@{self.tenant}" if self.tenant else self.purpose
         texts = (quote(each, safe=" ,/*") for each in (purpose, self.source))
         return CAUSE_PREFIX + "|".join((self.kind, self.scope, self.origin, *texts, self.reason))
@@ -122,7 +134,7 @@ class SuppressionCause:
 
     @property
     def got_by(self) -> str:
-        """Its source and its tenant, for people."""
+        """The cause's source and tenant, as text for display."""
         return f"{self.source}, tenant {self.tenant}" if self.tenant else self.source
 
     def __str__(self) -> str:
@@ -130,9 +142,11 @@ class SuppressionCause:
 
 
 def lifted_by_default(causes: Sequence[SuppressionCause]) -> list[SuppressionCause]:
-    """Returns what a removal lifts if it names no cause: an opt-out only if it is the sole cause.
+    """Returns the causes that a request to remove a suppression lifts, if it names none.
 
-    Opt-outs of one kind and tenant count as one, such as a STOP and the vendor's report of it.
+    Those are all causes except the recipient's own opt-outs. An opt-out is lifted only if it is the
+    sole cause. Opt-outs of one kind and tenant count as one, such as a STOP and the vendor's report
+    of that STOP.
     """
     if len({(each.kind, each.tenant) for each in causes}) == 1:
         return [*causes]
@@ -187,8 +201,11 @@ def new_cause(
     origin: str = "",
     tenant: str = "",
 ) -> SuppressionCause:
-    """Returns the cause that these notes describe. A STOP's or complaint's time defaults to
-    ``since``, and any other cause has none. A complaint and a dead address have no ``tenant``."""
+    """Builds a cause, and infers its kind from the reason, source, comment and scope.
+
+    For a STOP or a complaint, ``opted_out_at`` defaults to ``since``, and other causes have no such
+    time. A complaint or a dead address applies to all messages, so its ``tenant`` is dropped.
+    """
     opted_out = is_opt_out(reason, source, comment)
     if reason == NO_MARKETING and has_phone_numbers(channel):
         kind = CauseKind.MARKETING
@@ -222,12 +239,13 @@ def read_causes(channel: str, fields: Mapping[str, str]) -> list[SuppressionCaus
         if name.startswith(CAUSE_PREFIX)
     ]
     locked = instant(fields["locked"]) if "locked" in fields else None
-    if locked is None:  # 0.7 and earlier carried out START by deleting that field.
+    if locked is None:  # Releases up to 0.7 handled START by deleting "locked".
         causes = [each for each in causes if not each.protected]
     if not any(_describes(fields, each) for each in causes):
         causes.append(_described_cause(channel, fields, locked))
     if locked and not any(each.opted_out_at and each.opted_out_at >= locked for each in causes):
-        # A suppression's id is its time, and a vendor's whole seconds would not be unique.
+        # A suppression is identified by its time. A vendor reports whole seconds, which would not
+        # be unique, so the microseconds of "since" are added.
         since = locked.replace(microsecond=instant(fields["since"]).microsecond)
         notes = {"reason": OPTED_OUT, "source": "notify", "comment": "", "origin": EARLIER}
         causes.append(new_cause(channel, scope="all", since=since, opted_out_at=locked, **notes))
@@ -237,7 +255,7 @@ def read_causes(channel: str, fields: Mapping[str, str]) -> list[SuppressionCaus
 def cause_named(
     name: str, since: datetime, opted_out_at: datetime | None = None
 ) -> SuppressionCause:
-    """Reads the name of a cause's field."""
+    """Builds a cause from the name of its field in the hash, and from its times."""
     kind, scope, origin, purpose, source, reason = name.removeprefix(CAUSE_PREFIX).split("|", 5)
     purpose, _, tenant = unquote(purpose).partition("@")
     return SuppressionCause(
@@ -261,13 +279,16 @@ def entry_of(channel: str, cause: SuppressionCause, recipient: str, comment: str
 def with_causes(
     channel: str, fields: Mapping[str, str], added: Mapping[str, str]
 ) -> dict[str, str]:
-    """Returns a hash with the causes of another. A repeat changes only the time of an opt-out."""
+    """Returns the hash ``fields`` with the causes of the hash ``added`` merged in.
+
+    If a cause is in both, only the time of its opt-out can change.
+    """
     if not fields:
         return dict(added)
     causes = _in_order(channel, read_causes(channel, fields) + read_causes(channel, added), fields)
     if _describes(fields, causes[0]) or not _describes(added, causes[0]):
         return _rewritten(channel, fields, causes)
-    # A receipt knows its recipient only masked.
+    # A cause from a delivery receipt has only the masked address, so keep the stored address then.
     recipient = (fields if "***" in added["recipient"] else added)["recipient"]
     return _fields(channel, causes, recipient, added["by"])
 
@@ -281,7 +302,9 @@ def without_causes(
 
 
 def with_impersonal_reasons(channel: str, fields: dict[str, str]) -> dict[str, str]:
-    """Returns a hash whose reasons quote no recipient, as those of earlier imports may."""
+    """Returns the hash with addresses and numbers removed from its reasons, which imports can
+    have.
+    """
     causes = read_causes(channel, fields)
     cleaned = [replace(each, reason=impersonal(each.reason)) for each in causes]
     if cleaned == causes:
@@ -302,7 +325,7 @@ def _fields(
     widest = causes[0]
     fields = {"recipient": recipient, "reason": widest.reason, "source": widest.source}
     fields |= {"by": comment, "since": str(micros(widest.since))}
-    # The description of a phone number's entry has no scope.
+    # The summary of a phone number's suppression never has a scope.
     if widest.scope == "optional" and not has_phone_numbers(channel):
         fields["scope"] = widest.scope
     if opt_outs := [each.opted_out_at for each in causes if each.opted_out_at]:
@@ -316,7 +339,10 @@ def _fields(
 def _in_order(
     channel: str, causes: Iterable[SuppressionCause], fields: Mapping[str, str]
 ) -> list[SuppressionCause]:
-    """Merges repeats, and sorts the causes. Of equals, the one that ``fields`` describes leads."""
+    """Merges duplicate causes, and sorts the result: the widest first, and then the oldest.
+
+    In a tie, the cause that the summary in ``fields`` describes comes first.
+    """
     merged: dict[str, SuppressionCause] = {}
     for each in causes:
         first = merged.setdefault(each.name, each)
@@ -324,7 +350,8 @@ def _in_order(
             merged[each.name] = replace(first, opted_out_at=each.opted_out_at)
 
     def rank(cause: SuppressionCause) -> tuple[bool, bool, bool, datetime, bool, str]:
-        # A URL that has failed is still tried for tenants' endpoints, unlike one that is blocked.
+        # A URL that has only failed is still tried for tenants' endpoints, so that cause is
+        # narrower than a block by an operator or an application.
         has_failed = channel == "webhook" and cause.source not in _NO_PROVIDERS
         is_other = not _describes(fields, cause)
         is_narrow = cause.scope != "all", bool(cause.tenant)
@@ -341,7 +368,8 @@ def _describes(fields: Mapping[str, str], cause: SuppressionCause) -> bool:
 def _described_cause(
     channel: str, fields: Mapping[str, str], locked: datetime | None
 ) -> SuppressionCause:
-    # Only a provider knows when a recipient has opted out, so that time is another cause's.
+    # Only a provider reports when a recipient has opted out. With any other source, the time in
+    # "locked" belongs to another cause.
     is_reported = fields["source"] not in _NO_PROVIDERS
     return new_cause(
         channel,

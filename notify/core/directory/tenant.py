@@ -1,4 +1,8 @@
-"""A tenant: a customer organization or a brand, with its branding, sender and defaults."""
+"""A tenant: a customer organization or a brand on whose behalf notifications are sent.
+
+A notification that names a tenant can use its branding, its email sender, its default preferences
+and its own accounts at providers. This module has the stored value, and validates its fields.
+"""
 
 import re
 from collections.abc import Mapping
@@ -20,11 +24,11 @@ TENANT_FIELDS: Final = (
     *("sender", "reply_to", "preferences"),
 )
 SENDER_FIELDS: Final = ("sender", "reply_to")
-"""The fields that an email takes from the tenant, unless the run has values of its own."""
+"""The fields that an email takes from the tenant, unless the request has values of its own."""
 COLOR: Final = re.compile(r"#(?:[0-9a-fA-F]{3}){1,2}")
 
 Wording = Mapping[str, Mapping[str, str]]
-"""A tenant's texts for one template, by language and name."""
+"""A tenant's own versions of one template's texts, by language and then by the text's name."""
 
 _LOGO_URL: Final = re.compile(r"https://[A-Za-z0-9.-]+(?::[0-9]+)?/[!#$%&()*+,/:;=?@~\w.-]*", re.A)
 _MAX_LOGO_URL: Final = 1024
@@ -34,8 +38,9 @@ _MAX_LOGO_URL: Final = 1024
 class Tenant:
     """A tenant's branding, sender and default preferences.
 
-    Unless it is ``stored``, it has no settings. ``preferences`` are defaults by category and
-    channel. ``deleted_at`` stays set if the tenant is stored again after a deletion.
+    If ``stored`` is false, no such tenant exists, and it has no settings. ``preferences`` are
+    defaults by category and channel. ``deleted_at`` stays set if the tenant is stored again after a
+    deletion.
     """
 
     id: str
@@ -49,9 +54,13 @@ class Tenant:
     stored: bool = False
     deleted_at: datetime | None = None
     accounts: Mapping[str, StoredAccount] = field(default_factory=dict, repr=False)
-    """Its accounts by provider, including the deleted ones."""
+    """The tenant's own accounts at providers, by the provider's name, including deleted
+    accounts.
+    """
     wording: Wording = field(default_factory=dict, repr=False)
-    """Its texts for the template that is being rendered. Only the reader of those sets this."""
+    """The tenant's own texts for the template that is being rendered. It is empty unless the caller
+    has loaded those texts.
+    """
 
     def account(self, provider: str) -> StoredAccount | None:
         """Returns its account at a provider, unless there is none or it was deleted."""
@@ -88,7 +97,7 @@ def unknown_tenant_text(id: str) -> str:
 
 
 def tenant_failure(tenant: Tenant, created_at: datetime) -> PermanentFailure | None:
-    """Returns the failure for a run or message whose tenant is deleted or unknown, or None."""
+    """Returns why a notification cannot be sent if its tenant is deleted or unknown; else None."""
     if tenant.deleted_since(created_at):
         return Skipped(Reason.TENANT_DELETED, "its tenant was deleted")
     if not tenant.stored:

@@ -11,11 +11,16 @@ from notify.core.notification import Notification
 
 FEATURES: Final = (*EMAIL_FIELDS, "unsubscribe", "attachments", "attachment_content", "mime")
 """The optional features of an email. ``attachments`` are files in a folder, and
-``attachment_content`` travels in the notification. ``mime`` is a finished email."""
+``attachment_content`` travels in the notification. ``mime`` is a complete MIME message that another
+program has built.
+"""
 
 
 def features_of(notification: Notification) -> tuple[str, ...]:
-    """Returns the ``FEATURES`` that a notification uses. A run only passes them on."""
+    """Returns the ``FEATURES`` that an email uses, and none for a notification on another channel.
+
+    A request for a workflow can have such fields too, but only passes them on to its email.
+    """
     if notification.channel != "email":
         return ()
     used = notification.email_fields

@@ -1,4 +1,4 @@
-"""The fields that only an email has: sender, display names, copies and custom headers.
+"""Validates the fields that only an email has: sender, display names, cc, bcc and custom headers.
 
 A mailbox is written ``ada@example.com`` or ``Ada Lovelace <ada@example.com>``. Errors name the
 field and the position in it, and never quote an address or a name.
@@ -31,7 +31,8 @@ _NEEDS_QUOTES: Final = re.compile(r'[()<>\[\]:;@\\,"]')
 THREAD_HEADERS: Final = ("in-reply-to", "references")
 """The headers that hold message ids. They are folded only between two ids."""
 _COPIED_HEADERS: Final = (*THREAD_HEADERS, "thread-index", "thread-topic")
-# They only tell a mail client how to file or show the email.
+# The standard headers that a caller may set. They only tell a mail client how to file or show the
+# email.
 _STANDARD_HEADERS: Final = (
     *("In-Reply-To", "References", "Thread-Index", "Thread-Topic"),
     *("List-Id", "Importance", "Priority", "Sensitivity", "Precedence"),

@@ -1,4 +1,9 @@
-"""Makes content fit a size limit: a digest shows fewer items, and a text is shortened. Pure."""
+"""Shrinks content until it fits a channel's size limit, such as that of an SMS or a push message.
+
+``largest_fitting`` finds the largest amount of content that is still valid, for example the number
+of items that a digest (a summary of several notifications) can show. ``shortened`` cuts a text at a
+safe place.
+"""
 
 import re
 import unicodedata
@@ -10,7 +15,8 @@ from notify.errors import InvalidNotification
 _T = TypeVar("_T")
 ELLIPSIS: Final = "…"
 _LINK_START: Final = re.compile(r"[a-z][a-z0-9+.-]{0,31}://|www\.", re.IGNORECASE)
-# A word, a code or a host name has at most this many characters. Longer runs may be cut anywhere.
+# A word, a code or a host name has at most this many characters. A longer stretch without spaces
+# may be cut anywhere.
 _LONGEST_WORD: Final = 64
 _WORD_END: Final = re.compile(rf"[!-~]{{1,{_LONGEST_WORD}}}\Z")
 _JOINER: Final = "\u200d"
@@ -19,7 +25,9 @@ _JOINER: Final = "\u200d"
 def largest_fitting(least: int, most: int, make: Callable[[int], _T]) -> _T:
     """Returns ``make(n)`` for the largest ``n`` whose content is not too large.
 
-    If not even ``least`` fits, its error is raised.
+    It is a binary search from ``least`` to ``most``. ``make`` reports content that is too large by
+    raising ``InvalidNotification`` with ``too_large``. If not even ``least`` fits, that error is
+    raised.
     """
     try:
         return make(most)
@@ -39,7 +47,7 @@ def largest_fitting(least: int, most: int, make: Callable[[int], _T]) -> _T:
 
 
 def shortened(text: str, length: int) -> str:
-    """At most the first ``length`` characters, and an ellipsis.
+    """Cuts a text to at most ``length`` characters and adds an ellipsis, unless it is short enough.
 
     The cut is never inside a link, a word, a code, or a character with its accents.
     """

@@ -45,7 +45,8 @@ def normalised_type(text: str) -> str:
 def media_type(file: str, *, inline: bool = False) -> str:
     """Returns an attachment's default media type, from the file name.
 
-    The result counts in hashes, so it is a stored format; ``outgoing_type`` knows more types.
+    The result is part of the hashes that detect duplicate requests, so it must not change for any
+    name. ``outgoing_type`` recognizes more types when the email is sent.
     """
     found, compression = _media_types().guess_type(f"./{file}")
     if compression is not None:

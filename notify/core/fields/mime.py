@@ -1,4 +1,4 @@
-"""A finished email: a MIME message that another program has built.
+"""Locates the headers and parts of a finished email: a MIME message that another program built.
 
 ``Notification.mime`` holds one as text, with one character for each byte (Latin-1), and with CRLF
 after every line. The standard library cannot write a message back byte for byte, which signatures
@@ -18,15 +18,16 @@ from notify.errors import InvalidNotification
 MAX_DEPTH: Final = 32
 MAX_PARTS: Final = 1000
 MAX_HEADER_COUNT: Final = 10_000
-"""For all parts together."""
+"""The most headers in all parts of a message together."""
 MAX_HEADER_BYTES: Final = 262_144
-"""For the headers of the message, or of one part."""
+"""The size limit for the headers of the message, or of any one part."""
 
 MimeHeader = tuple[str, str]
 """A name, and everything after its colon, still folded and encoded."""
 
 _HEADER: Final = re.compile(r"([!-9;-~]++)[ \t]*+:([^\r]*+(?:\r\n[ \t][^\r]*+)*+)(?:\r\n|\Z)")
-# Notify writes these itself, or they would be untrue or private after it.
+# The headers that are removed from a submitted email. Notify writes them itself, or they would be
+# untrue or reveal private data once Notify has passed the email on.
 _REMOVED: Final = re.compile(
     r"from|sender|bcc|return-path|errors-to|received(-spf)?|delivered-to|content-length"
     r"|(dkim|domainkey)-signature|authentication-results|(resent|resend|arc)-.*"
@@ -36,7 +37,8 @@ _AFTER_BOUNDARY: Final = re.compile(r"(--)?[ \t]{0,200}(?:\r\n|\Z)")
 _TOKEN: Final = re.compile(r"\s*([^\s;(]*)")
 _UNENCODED: Final = ("", "7bit", "8bit", "binary")
 _MESSAGES: Final = ("message/rfc822", "message/global")
-# Lines that begin like a boundary, but are none. Each costs a step of the interpreter.
+# The limit on lines that begin like a boundary but are none. Each one takes a turn of a Python
+# loop.
 _MAX_FALSE_BOUNDARIES: Final = 1000
 
 
@@ -63,9 +65,11 @@ class MimePart(NamedTuple):
         return _token(first_value(self.headers, "content-disposition"))
 
     def hashed_content(self, message: str) -> bytes:
-        """Returns the body as ids and hashes have it. Raises ``ValueError`` if it is broken.
+        """Returns the part's decoded body, for computing ids and hashes.
 
-        This is a stored format. To read a part, use ``formats.mail.parts.bytes_of``.
+        Stored hashes depend on the result, so this decoding must not change. To read a part for any
+        other purpose, use ``formats.mail.parts.bytes_of``. Raises ``ValueError`` if the encoding is
+        broken.
         """
         body = message[self.body_start : self.end].encode("latin-1")
         if self.encoding == "base64":
@@ -127,7 +131,7 @@ def first_value(headers: Sequence[MimeHeader], name: str) -> str:
 
 
 def is_passed_on(name: str) -> bool:
-    """Whether a submitted header stays. The result is part of ids, so it is a stored format."""
+    """Whether a header of a submitted email is kept. Ids depend on this, so it must not change."""
     name = name.lower().replace("_", "-")
     return not (_REMOVED.fullmatch(name) or is_reserved_header(name))
 
@@ -175,7 +179,10 @@ def _inner_spans(message: str, part: MimePart) -> Iterator[tuple[int, int]]:
 
 
 def _between(message: str, delimiter: str, part: MimePart) -> Iterator[tuple[int, int]]:
-    """The line break before a boundary belongs to the boundary. The last one may be missing."""
+    """Yields the start and the end of each part between the boundaries of a multipart body.
+
+    The line break before a boundary belongs to the boundary. The closing boundary may be missing.
+    """
     start, at, false = None, max(part.start, part.body_start - 2), 0
     while (found := message.find(delimiter, at, part.end)) >= 0:
         at = found + len(delimiter)

@@ -330,14 +330,15 @@ def person_id_text(id: Any) -> Any:
 
 
 def is_earlier_person_id(text: str) -> bool:
-    """Whether 0.3 accepted this text as an id, which stored people and files may still have."""
+    """Whether a text has the narrower syntax of ids in release 0.3, which stored data may have."""
     return _EARLIER_PERSON_ID.fullmatch(text) is not None
 
 
 def without_padding(id: str) -> str:
-    """Removes the white space around an id that 0.3 accepted with it as a recipient.
+    """Removes the white space around an id, if the rest has the syntax of ids in release 0.3.
 
-    No person has the padded text as their id. Any other text is returned as it is.
+    That release accepted such a padded id as a recipient, and no person has the padded text as
+    their id. Any other text is returned as it is.
     """
     bare = trim(id)
     return bare if bare != id and is_earlier_person_id(bare) else id

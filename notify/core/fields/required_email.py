@@ -1,4 +1,10 @@
-"""What an email's label and headers say about whether an unsubscribe spares it."""
+"""Decides whether an email is required, which means that an unsubscribe does not stop it.
+
+A password reset must reach a person who has unsubscribed, while a newsletter must not. An email's
+category normally says which it is. An email without a category can be marked with the label
+``notify.required``. But a program may set that label on all its email, so the label is ignored if
+the priority or the headers show a mass mailing.
+"""
 
 from collections.abc import Sequence
 from typing import Final
@@ -14,10 +20,7 @@ _MASS_PRECEDENCE: Final = ("bulk", "list", "junk")
 
 
 def is_required_email(email: Notification) -> bool:
-    """Whether the email has the label, no category, and no sign of a mass mailing.
-
-    A program sets the label once for all its email, which may include a newsletter.
-    """
+    """Whether the email is labelled as required, and has no category or sign of a mass mailing."""
     labels = InternalLabels(email.labels)
     if not labels.is_required or labels.routing_category or email.channel != "email":
         return False
@@ -30,7 +33,7 @@ def is_required_email(email: Notification) -> bool:
 
 
 def is_finished_mass_mailing(email: Notification) -> bool:
-    """Whether a finished email is certainly a mass mailing, whatever priority its key gives it."""
+    """Whether the headers of a ready-made MIME email show a mass mailing, whatever its priority."""
     return email.mime is not None and _show_mass_mailing(mime.read_headers(email.mime)[0])
 
 

@@ -21,7 +21,7 @@ _BASIC: Final = frozenset(
 )
 _EXTENDED: Final = frozenset("\f^{}\\[~]|€")
 _MAX_NAMED_SIGNS: Final = 5
-# Characters that one call of C code gets. No other thread runs during such a call.
+# The most characters that are passed to one call of C code, during which no other thread can run.
 _BLOCK: Final = 8192
 
 

@@ -1,4 +1,8 @@
-"""Reads the message ids in ``In-Reply-To`` and ``References``, as received mail has them."""
+"""Reads the message ids in an email's ``In-Reply-To`` and ``References`` headers.
+
+An application that answers an email copies these headers from it, so that mail clients show both in
+one thread. Received headers are often untidy or very long, so they are repaired and shortened here.
+"""
 
 import re
 from collections.abc import Sequence
@@ -44,7 +48,10 @@ def read_thread_ids(text: str) -> str:
 
 
 def newest_ids(ids: Sequence[str], limit: int) -> str:
-    """Joins the first id, the last, and as many before that as fit (RFC 5537, 3.4.4)."""
+    """Joins ids with spaces, dropping the oldest but the first to fit ``limit`` (RFC 5537, 3.4.4).
+
+    The first and the last id are always kept.
+    """
     length, start = sum(map(len, ids)) + len(ids) - 1, 1
     while length > limit and start < len(ids) - 1:
         length, start = length - len(ids[start]) - 1, start + 1

@@ -1,4 +1,8 @@
-"""The ``traceparent`` header of W3C Trace Context, which ties a notification to its request."""
+"""Reads the ``traceparent`` header of W3C Trace Context.
+
+An application can pass the header with its request. Notify keeps it with the notification, so that
+tracing systems and logs can connect the delivery with that request.
+"""
 
 import re
 from typing import Any, Final

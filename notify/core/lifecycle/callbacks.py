@@ -1,4 +1,14 @@
-"""Callbacks: webhooks that tell an application what became of its notifications."""
+"""Builds callbacks: the webhooks that tell an application what became of its notifications.
+
+There is one function for each type of event, such as a change of state, an opt-out or a reply. Each
+returns an ordinary ``Notification`` on the channel ``webhook``, which is queued and retried like
+any other. Its id is a hash of the event, so reporting the same event twice produces a duplicate
+that is not sent.
+
+Callbacks can arrive out of order, so a change of state has a number, ``sequence``, by which the
+receiver finds the latest. That field is unrelated to sequences, the series of timed notifications
+whose endings are also reported here. A run is one workflow sent to one person.
+"""
 
 import hashlib
 from collections.abc import Mapping
@@ -25,14 +35,15 @@ OptOutReason = Literal["unsubscribe", "complaint", "stop"]
 CALLBACK_PROVIDER_PREFIX: Final = "callback-"
 """The prefix that turns a callback's name into the name of that callback's own provider."""
 RESULT_EVENTS: Final = (Result.REACHED, Result.MISSED)
-"""The results of a run to which a callback can subscribe."""
+"""The results of a run (whether it reached its person) to which a callback can subscribe."""
 RECEIVED: Final = "received"
 """The ``state`` of the event that carries a reply."""
 ACKNOWLEDGED: Final = "acknowledged"
 """The ``state`` of the event that reports a sequence's acknowledgement."""
 DECLINED: Final = "declined"
 SEQUENCE_EVENTS: Final = (ACKNOWLEDGED, DECLINED)
-# The order in which the states of one generation can follow each other.
+# The order in which states can follow each other within one generation, which is one send of an id.
+# A rank is the last digit of a callback's ``sequence``.
 _RANKS: Final = {
     State.FAILED: 1,
     State.CANCELLED: 2,
@@ -49,8 +60,8 @@ _RANKS: Final = {
 class CallbackEvent:
     """A change that is reported to the application ``name``.
 
-    ``id`` is that of the webhook, by which its own fate can be looked up. ``published_at`` is None
-    until RabbitMQ has confirmed it.
+    ``id`` is the id of the webhook, under which its own delivery can be looked up. ``published_at``
+    is None until RabbitMQ has confirmed the webhook.
     """
 
     id: str
@@ -70,11 +81,12 @@ def is_reported(record: NotificationRecord) -> bool:
 
 def callback_for(record: NotificationRecord) -> Notification:
     """The webhook that reports a record's state. The same record gives the same id and body."""
-    # The time tells this use of an id from a later one.
+    # The creation time distinguishes this notification from a later one that reuses its id.
     event = f"{record.id} {record.created_at.timestamp()} {record.generation} {record.state}"
     rank = _RANKS[record.ranked_as]
     if record.state is State.FAILED and lost_send_time(record.attempts):
-        # Its repeat ends in the same generation, and may fail too.
+        # A scheduled notification that was lost can be requested again in the same generation, and
+        # may fail again. So the report of the loss gets an id of its own, and the lowest rank.
         event, rank = f"{event} {record.changed_at.timestamp()}", 0
     data = {
         "id": record.id,
@@ -117,8 +129,8 @@ def opt_out_callback_for(
 ) -> Notification:
     """The webhook that reports an opt-out of a record's recipient.
 
-    ``identity`` tells several opt-outs of one kind apart. The time does not count for the id,
-    because a vendor's repeat of an event may have another.
+    ``identity`` tells several opt-outs of one kind apart. The time is not part of the webhook's id,
+    because a vendor may repeat an event with another time.
     """
     event = f"{record.id} {record.created_at.timestamp()} {OPTED_OUT} {reason} {identity}"
     data = _reaction(record, OPTED_OUT, at, reason)
@@ -162,7 +174,8 @@ def endpoint_disabled_callback(delivery: Notification, reason: str, at: datetime
         "endpoint": endpoint_of(delivery),
     }
     event = f"{delivery.recipient} {at.timestamp()}"
-    # Several deliveries may notice it at once, and each names itself.
+    # Several deliveries may report this at once, each with its own id in the body. The shared
+    # request hash makes them duplicates of each other, and not conflicting uses of one id.
     request_hash = hashlib.sha256(event.encode()).hexdigest()[:16]
     return _webhook(delivery, event, "endpoint.disabled", at, data).for_request(request_hash)
 
@@ -170,7 +183,7 @@ def endpoint_disabled_callback(delivery: Notification, reason: str, at: datetime
 def account_failing_callback(
     message: Notification, provider: str, reason: str, at: datetime
 ) -> Notification:
-    """The webhook that reports that the account of this message's tenant is failing."""
+    """The webhook that reports that the provider account of this message's tenant is failing."""
     data = {
         "id": message.id,
         "state": "account_failing",
@@ -182,15 +195,17 @@ def account_failing_callback(
         "tenant": message.tenant,
     }
     event = f"account {message.tenant} {provider} {at.timestamp()} {message.callback}"
-    # Several messages may notice it at once, and each names itself.
+    # As for a disabled endpoint, a shared hash makes simultaneous reports duplicates.
     request_hash = hashlib.sha256(event.encode()).hexdigest()[:16]
     return _webhook(message, event, "account.failing", at, data).for_request(request_hash)
 
 
 def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) -> Notification:
-    """The webhook that carries a reply. It names the ``answered`` SMS only to its own application.
+    """The webhook that passes a recipient's reply on to an application.
 
-    A vendor's repeat is a duplicate, even if it has another time or follows another SMS.
+    ``answered`` is the SMS that the reply answers. The body names that SMS only if the webhook goes
+    to the application that sent it. If the vendor repeats the reply, the second webhook is a
+    duplicate, even if it has another time or answers another SMS.
     """
     if answered and answered.callback and answered.callback in reply.routed_to:
         reply = replace(reply, callback=answered.callback)
@@ -226,7 +241,10 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
 
 
 def sequence_callback_for(plan: SequencePlan, ending: SequenceEnding, state: str) -> Notification:
-    """The webhook for one of the ``SEQUENCE_EVENTS``, without labels, which a plan lacks."""
+    """The webhook that reports that a sequence was acknowledged or declined.
+
+    Its labels are empty, because the stored plan has none; ``with_step_labels`` adds them.
+    """
     step = next((each for each in plan.steps if each.name == ending.step), None)
     data = {
         "id": plan.id,
@@ -254,9 +272,9 @@ def reported_sequence(webhook: Notification) -> tuple[str, datetime]:
 
 
 def with_step_labels(webhook: Notification, labels: Mapping[str, str]) -> Notification:
-    """Adds the request's labels, among those of a step, to the webhook of a sequence's ending.
+    """Adds the application's own labels, taken from a step, to the webhook of a sequence's ending.
 
-    A second copy is a duplicate, even if the labels could be found for only one.
+    Two copies of the webhook count as duplicates, even if labels were found for only one of them.
     """
     body = dict(webhook.data or {})
     own = {name: value for name, value in labels.items() if is_own_label(name)}

@@ -1,8 +1,12 @@
-"""Retention of the Redis data that guards a send, and the notifications that outlive that data.
+"""Decides whether a notification has waited too long to be sent safely.
 
-Pure. Each type of such data, like claims or cancellations, is called a *guard*. Keys expire, while
-messages and dead letters wait without limit. A missing key proves nothing about a notification that
-is older than its guard, so the verdict ends that as ``expired``.
+Before a send, a worker checks data in Redis that prevents mistakes, such as the claims that stop
+duplicates, and the cancellations. Each type of such data is called a *guard*. Guards expire, while
+a notification can wait in a queue or as a dead letter without limit. For a notification that is
+older than a guard's retention, a missing key proves nothing, so the worker ends it as ``expired``.
+
+This module has the retention of each guard, and the kinds of notifications that depend on it. A run
+is one workflow sent to one person, and a digest combines several runs, its items.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -38,9 +42,10 @@ class Guard(StrEnum):
 
 
 class Retentions(NamedTuple):
-    """``send.retention`` in seconds: a channel's own, that of ``person``, and the site's longest.
+    """The values of the setting ``send.retention`` that the guards depend on, in seconds.
 
-    A channel's retention is always longer than its retries.
+    ``own`` is that of the notification's channel, ``person`` that of the channel of runs, and
+    ``longest`` the largest of any channel. A channel's retention is always longer than its retries.
     """
 
     own: float = DEFAULT_RETENTION
@@ -51,7 +56,8 @@ class Retentions(NamedTuple):
 class GuardRule(NamedTuple):
     """The retention rule of a ``Guard``.
 
-    A guard ``lasts`` so many seconds, and ``ends`` older notifications of these kinds.
+    ``lasts`` computes for how many seconds the guard's data is kept. ``ends`` has the kinds of
+    notifications that expire once they are older than that, and ``detail`` is their error text.
     """
 
     lasts: Callable[[Retentions], float]
@@ -65,14 +71,16 @@ GUARDS: Final = {
         frozenset({Kind.RUN}),
         "it is older than send.retention, so the steps that it has taken are no longer known",
     ),
-    # Of messages, it ends only a digest's: the items say whether that is still wanted.
+    # A message expires by this rule only if it belongs to a digest, because the digest's items say
+    # whether the message is still wanted.
     Guard.DIGEST_ITEMS: GuardRule(
         lambda each: max(each.person, each.own),
         frozenset({Kind.DIGEST, Kind.MESSAGE}),
         "it is older than send.retention, so the digest's items are no longer known",
     ),
-    # These kinds publish their children again, and rely on the children's claims. Any other message
-    # is still sent, unless a worker has had it without acknowledging it: its outcome is unknown.
+    # Broadcasts and events may publish their child notifications twice, and rely on the children's
+    # claims to stop the duplicates. An old notification of any other kind is still sent, unless a
+    # worker has had it without acknowledging it, which makes its outcome unknown.
     Guard.CLAIMS: GuardRule(
         lambda each: each.own,
         frozenset({Kind.BROADCAST, Kind.EVENT}),
@@ -88,7 +96,8 @@ GUARDS: Final = {
         frozenset(Kind),
         "it has waited so long that a cancellation would no longer be known",
     ),
-    # The message is still sent. Its id is accepted again, and the claim lets one copy through.
+    # An admission records that an id was accepted. Its expiry ends nothing: the id can be accepted
+    # again, and the claim lets only one of the two copies be sent.
     Guard.ADMISSIONS: GuardRule(lambda each: each.own, frozenset()),
 }
 _ENDED_BY: Final = {
@@ -103,7 +112,9 @@ def outlived(
     retentions: Retentions,
     history: Sequence[Mapping[str, Any]] = (),
 ) -> Iterator[Guard]:
-    """Yields each ``Guard`` whose retention a message has outlived. Any of them ends it."""
+    """Yields each ``Guard`` that a notification depends on and is older than. Any one expires
+    it.
+    """
     notification = envelope.notification
     match kind := envelope.kind:
         case Kind.RUN:
@@ -121,7 +132,9 @@ def outlived(
 
 
 def due_time(notification: Notification) -> datetime:
-    """When a notification was to be queued for the first time. No replay changes that."""
+    """Returns when a notification was first due to be queued. Sending it again does not move
+    that.
+    """
     if notification.via:
         return notification.origin.due
     planned = read_time(notification.labels.get("planned"))
@@ -143,7 +156,8 @@ def _run_began(
     run, began = envelope.notification, envelope.first_queued
     if envelope.generation > 1 or run.via:
         due = due_time(run)
-        # A run that was too old when it was replayed starts anew: the replay has checked that.
+        # If the run was already too old when it was replayed (sent again after a failure), its age
+        # counts from the replay, which has made its own checks.
         if (began - due).total_seconds() <= retention:
             began = min(began, due)
     if run.local_time and history and history[0].get("reason") == HistoryKind.DEFERRED:

@@ -1,4 +1,8 @@
-"""Recognises heartbeats: the exporter's test messages, which never reach a provider."""
+"""Recognizes heartbeats: synthetic messages that test whether a queue and its workers work.
+
+The metrics exporter publishes heartbeats, and watches for their results. A worker handles one like
+any notification, but never gives it to a provider.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -8,7 +12,7 @@ from notify.core.channels import NULL_RECIPIENTS
 HEARTBEAT: Final = "notify-heartbeat"
 """The header that marks a heartbeat."""
 HEARTBEAT_ID: Final = "heartbeat:"
-# Seconds for which the ledger keeps a heartbeat: long enough for the exporter to see the result.
+# Seconds for which Redis keeps a heartbeat's result: long enough for the exporter to see it.
 HEARTBEAT_RETENTION: Final = 600.0
 
 
@@ -17,8 +21,8 @@ def is_heartbeat(
 ) -> bool:
     """Whether header, id and recipient all mark the message as a heartbeat.
 
-    The header alone must neither keep a notification from its recipient nor use up another
-    notification's id.
+    Any publisher can set the header. On its own, it must not stop a real notification from being
+    sent, or let a heartbeat use up a real notification's id.
     """
     null, has_prefix = NULL_RECIPIENTS.get(channel or ""), (id or "").startswith(HEARTBEAT_ID)
     return headers.get(HEARTBEAT) is True and has_prefix and null is not None and recipient == null

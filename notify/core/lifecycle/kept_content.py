@@ -1,4 +1,9 @@
-"""The kept content of a sent message, and the AMQP message that carries it to the archiver."""
+"""The formats in which the content of a sent message is kept, to be viewed or sent again later.
+
+After a send, the worker compresses the notification with ``pack``, and publishes it as a
+``KeptCopy`` with ``encode_kept``. The archiver (the process that writes to the SQL archive) decodes
+that AMQP message, and stores the copy until it expires.
+"""
 
 import json
 import re
@@ -21,11 +26,13 @@ KEY_PATTERN: Final = re.compile(r"[0-9a-f]{32}")
 
 
 class KeptCopy(NamedTuple):
-    """The compressed content of one generation of a notification, as the archive stores it.
+    """The compressed content of one generation (one send) of a notification, as it is archived.
 
-    Times are in microseconds. ``accepted_at`` is the record's ``created_at``, and tells two uses of
-    an id apart. ``created_at`` is the notification's, and decides whether an erasure covers it.
-    ``others`` are the hashes of an email's further addressees.
+    Times are in microseconds. ``accepted_at`` is the ``created_at`` of the notification's record,
+    and tells two uses of an id apart. ``created_at`` is that of the notification itself; erasing a
+    person's data covers the copies that were created before the erasure. ``recipient_key`` and
+    ``person_key`` are hashes of the address and of the person's id, and ``others`` are the hashes
+    of an email's further addressees.
     """
 
     id: str
@@ -42,7 +49,8 @@ class KeptCopy(NamedTuple):
 class KeptContent(NamedTuple):
     """A notification's JSON form, which is incomplete if parts were ``dropped``.
 
-    Those are "attachments" and "bodies". ``files`` then has the names of the attachments.
+    ``dropped`` can contain "attachments" and "bodies". If attachments were dropped, ``files`` has
+    their names.
     """
 
     notification: Mapping[str, Any]

@@ -1,7 +1,13 @@
-"""What the change log has of a waiting ``send_at``, so that its loss can be reported. Pure.
+"""A summary of a notification that is scheduled with ``send_at``, so that its loss can be reported.
 
-It has no content, no address and none of an application's labels. Its subject exists only in the
-archive. It is logged with the entry, and deleted when the entry is removed.
+A scheduled notification waits in Redis. If Redis loses it, this summary lets recovery say which
+notification was lost, and tell its application. The summary has no content, no address and none of
+the application's labels.
+
+The summary is written to the change log (the history of changes, which the SQL archive keeps) when
+the notification is scheduled, and deleted when the notification's entry is removed from Redis. The
+log files each change under a key, called its *subject*. Unlike most subjects, a summary exists only
+in the archive.
 """
 
 import json
@@ -16,14 +22,14 @@ from notify.core.outcomes import Reason
 from notify.core.time.times import instant, micros, read_time
 
 SEND_ATS: Final = f"{SCHEDULE_STOPS}send-at:"
-"""How the subjects begin. They expire like those of schedules' stops."""
+"""The prefix of the summaries' subjects. They expire like the records of stopped schedules."""
 OF_REQUEST: Final = "request_"
-"""How the fields begin that identify the request. An edit keeps them."""
+"""The prefix of the fields that identify the original request. They survive an edit."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RequestIdentity:
-    """What a repeat of a request must match: its time, and one of its hashes."""
+    """What a later request must match to count as a repeat: the time, and one of the two hashes."""
 
     at: datetime
     content_hash: str = ""
@@ -32,7 +38,11 @@ class RequestIdentity:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LoggedSendAt:
-    """``selectors`` are hashed, and ``labels`` are those that Notify has set."""
+    """The summary of one scheduled notification, which is due ``at``.
+
+    ``selectors`` are hashes of the terms by which it can be cancelled. ``labels`` has only the
+    labels that Notify has set. ``recipient_key`` is the hash of the recipient.
+    """
 
     id: str
     at: datetime
@@ -68,7 +78,10 @@ class LoggedSendAt:
 
     @classmethod
     def from_fields(cls, fields: Mapping[str, str]) -> Self | None:
-        """Returns None if there are none, or if an erasure's search has made them unreadable."""
+        """Reads the result of ``to_fields``. Returns None if the fields are missing or unreadable.
+
+        They can become unreadable when an erasure searches the archive and removes matching text.
+        """
         try:
             channel, _, priority = fields["queue"].partition(".")
             request = None
@@ -96,18 +109,24 @@ class LoggedSendAt:
             return None
 
     def stops(self, subject: str) -> dict[str, str]:
-        """Returns the subjects that would show a removal or an erasure, each with its field."""
+        """Returns where the log would show that this notification was removed or its person erased.
+
+        The result maps each such subject to the field that would have the time of that event.
+        """
         stops = {SCHEDULE_STOPS + subject.removeprefix(SEND_ATS): "removed"}
         keys = filter(None, (self.recipient_key, InternalLabels(self.labels).about))
         return stops | {family + key: ERASED for key in keys for family in (ERASURE_MARKS, PEOPLE)}
 
     def is_stopped(self, subject: str, known: Mapping[str, Mapping[str, str]]) -> bool:
-        """Whether it was removed or erased, according to the ``known`` fields of its ``stops``."""
+        """Whether the notification was removed, or its person erased, after it was accepted.
+
+        ``known`` has the stored fields of each subject that ``stops`` returns.
+        """
         times = (known[each].get(field) for each, field in self.stops(subject).items())
         return any(micros(self.accepted_at) <= int(each) for each in times if each)
 
 
 def lost_send_time(history: Sequence[Mapping[str, Any]]) -> datetime | None:
-    """Returns the requested time if a history ends with the loss of a waiting ``send_at``."""
+    """Returns the time for which a notification was scheduled, if its last attempt says "lost"."""
     is_lost = history and history[-1].get("reason") == Reason.LOST
     return read_time(history[-1].get("code")) if is_lost else None

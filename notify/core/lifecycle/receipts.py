@@ -1,4 +1,11 @@
-"""Delivery receipts: a provider's reports about notifications that it has accepted."""
+"""Delivery receipts: a provider's reports on what became of the notifications that it accepted.
+
+The API translates each vendor's webhook into a ``DeliveryReceipt``, and publishes it with
+``encode_receipt``. The archiver (the process that writes to the SQL archive) decodes it, and
+updates the notification's record. A generation is one send of a notification's id; sending it again
+starts the next. A provider's profile is the file that describes the vendor's API and its status
+codes.
+"""
 
 import json
 from dataclasses import dataclass
@@ -18,7 +25,9 @@ _OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
 
 CLICKED: Final = "clicked"
 CLICK_CODE: Final = "(clicked)"
-"""With the state ``UNLISTED``, this is a click. No vendor's status is stored with parentheses."""
+"""The ``code`` that, with the state ``UNLISTED``, stands for a click on a link. It cannot be
+confused with a vendor's status, because those are never stored with parentheses.
+"""
 
 
 class ReceiptState(StrEnum):
@@ -39,15 +48,18 @@ class DeliveryReceipt:
 
     It names its notification by our ``id``, by ``provider_id``, or by both. ``generation`` is known
     if the request carried it to the provider. ``at`` is the provider's time of the event, or else
-    ``received_at``. ``reason`` and ``suppress`` are what the provider's profile says of ``code``;
-    ``detail`` explains it.
+    ``received_at``. ``code`` is the vendor's status. The provider's profile translates it into
+    ``reason`` and ``suppress`` (stop sending to this address), and ``detail`` explains it.
 
-    ``recipient_key`` is the hash of the email address that the event names. ``part`` identifies
-    the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
-    ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less. Without
-    ``suppress``, it is an opt-out of WhatsApp's marketing.
-    ``unwanted`` marks an opt-out or a block of a phone's message, which rules out a second try.
-    ``tenant`` is set if it came to the URL of that tenant's account.
+    ``recipient_key`` is the hash of the email address that the event names. ``part`` identifies the
+    part of a long SMS that the event is about, and ``parts`` is their number, if the event gives
+    it.
+
+    ``unsubscribe`` marks an event that is clearly an unsubscribe, which blocks fewer messages than
+    a complaint. Without ``suppress``, it is an opt-out of WhatsApp's marketing. ``unwanted`` marks
+    a message to a phone that the recipient has blocked or opted out of, and that must therefore not
+    be tried at another provider. ``tenant`` is set if the event came to the URL of that tenant's
+    account.
     """
 
     channel: str
@@ -76,7 +88,7 @@ class DeliveryReceipt:
 
     @property
     def event(self) -> str:
-        """The word for what it reports."""
+        """The name of the event: "clicked", or else the receipt's state."""
         return CLICKED if self.is_click else self.state
 
     @property
@@ -86,17 +98,22 @@ class DeliveryReceipt:
 
     @property
     def denies_delivery(self) -> bool:
-        """An opt-out has a ``reason`` if it is an earlier one, for which a message was withheld."""
+        """Whether the receipt says that the message did not arrive.
+
+        That includes an opt-out with a ``reason``, which means that the provider withheld the
+        message because the recipient had opted out earlier.
+        """
         is_withheld = self.state is ReceiptState.OPTED_OUT and bool(self.reason)
         return is_withheld or self.state is ReceiptState.UNDELIVERED
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AppliedReceipt:
-    """A receipt with the generation that it belongs to.
+    """A receipt, together with the generation of the notification that it was matched to.
 
-    It is a ``conflict`` if it says the opposite of that generation's state. A receipt that is not
-    ``of_recipient`` does not affect that state: it is about a ``copy``, or does not say about whom.
+    ``conflict`` is true if the receipt contradicts that generation's state. ``of_recipient`` is
+    false if the receipt cannot affect that state, because it is about a ``copy`` (a cc or bcc
+    address), or does not say which addressee it is about.
     """
 
     receipt: DeliveryReceipt

@@ -1,4 +1,10 @@
-"""The record of a notification: the recipient and the outcome, without the content."""
+"""The record of a notification: its recipient and its outcome, without the content.
+
+The archive (the SQL database) stores one record for each generation of a notification, that is, for
+each time that its id is sent. Status lookups, the console and the callbacks to applications are
+built from records. This module also has the public words for a notification's ``State``, and for
+the ``Result`` of a run, which is one workflow sent to one person.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -67,12 +73,15 @@ class Result(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NotificationRecord:
-    """One generation of a notification; a replay or a second try begins the next.
+    """The outcome of one generation of a notification.
 
-    ``recipient`` is masked, and ``recipient_key`` is the hash by which it is found. ``reason``
-    and ``code`` say why it did not arrive. ``attempts`` are the failed ones, as the ledger stores
-    them. ``callback`` names the application that is told of each change. ``parts`` is the number
-    of parts into which the provider split an SMS, if its response said so.
+    The next generation begins with a replay (sending a failed notification again) or a second try
+    (sending an undelivered one through another provider).
+
+    ``recipient`` is masked, and ``recipient_key`` is the hash by which it is found. ``reason`` and
+    ``code`` say why the notification did not arrive. ``attempts`` are the failed attempts, as Redis
+    stores them. ``callback`` names the application that is told of each change. ``parts`` is the
+    number of parts into which the provider split an SMS, if its response said so.
     """
 
     id: str
@@ -86,7 +95,7 @@ class NotificationRecord:
     changed_at: datetime
     sent_at: datetime | None = None
     clicked_at: datetime | None = None
-    """The first click on a link in it that its provider has reported."""
+    """The time of the first click on a link in the email, as its provider has reported it."""
     template: str | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
     callback: str | None = None
@@ -102,26 +111,34 @@ class NotificationRecord:
     """The ``traceparent`` header for the notification's callbacks. A record without a callback has
     none."""
     moved: bool = False
-    """Whether fairness moved the notification to the bulk queues, which its callbacks then use. It
-    is set only in a record with a callback."""
+    """Whether the notification was moved to the bulk queues to be fair to other senders. Its
+    callbacks then use those queues too. It is set only in a record with a callback.
+    """
     route: str | None = None
-    """The sender and the destination, for the streak of receipts; see ``recipients.routes``. Only
-    what a provider with receipts has accepted has one."""
+    """The sender and the destination, by which consecutive failed receipts are counted; see
+    ``recipients.routes``. It is set only if a provider that sends receipts has accepted the
+    notification.
+    """
     segments: int | None = field(default=None, compare=False)
-    """The number of segments of its text, on a channel that has them. Only the usage needs it."""
+    """The number of SMS segments of the text, on a channel that has them. Only usage reports need
+    it.
+    """
     country: str | None = field(default=None, compare=False)
     """The destination of its phone number, such as "+49" or "+1 JM"; see ``recipients.routes``."""
     second_try_until: datetime | None = None
-    """Until when a failed receipt causes a second try; see ``second_tries``. It is removed once
-    it is certain that none follows such a receipt."""
+    """The deadline until which an "undelivered" receipt causes a second try; see ``second_tries``.
+    It is removed when such a receipt has arrived and certainly causes none.
+    """
     is_second_try: bool = False
-    """Whether a second try has opened the generation. Read it with ``second_tries.is_second_try``,
-    which also knows the records of 0.9."""
+    """Whether this generation is a second try. Read it with ``second_tries.is_second_try``, which
+    also handles the records of release 0.9, which lack this field.
+    """
     is_unsent: bool = False
-    """Marks the entry of the ledger's stream that ends a second try which no provider took. That is
-    no record of its own: its attempts are added to those of the first try."""
+    """Marks an update, on its way from Redis to the archive, about a second try that no provider
+    accepted. It is not stored as a record: its attempts are added to the record of the first try.
+    """
     result: Result | None = field(default=None, compare=False)
-    """A run's result, which the archiver adds a moment after each change; see ``results``."""
+    """A run's result, which is added in the archive shortly after each change; see ``results``."""
     result_cause: str | None = field(default=None, compare=False)
 
     @property
@@ -130,10 +147,11 @@ class NotificationRecord:
 
     @property
     def ranked_as(self) -> State:
-        """The state whose place the record has in any order of states.
+        """The state to use for this record when states are put in order, to decide which is later.
 
-        ``undelivered`` comes last, since an email can bounce after its delivery. On a channel where
-        a delivery prevails, the two change places.
+        Usually that is ``state``, and ``undelivered`` ranks after ``delivered``, since an email can
+        bounce after its delivery. On a channel where a delivery outranks a failure, such as
+        WhatsApp, the two are swapped.
         """
         swapped = _SWAPPED.get(self.state)
         return swapped if swapped and delivery_prevails(self.channel) else self.state

@@ -1,11 +1,15 @@
-"""Tells from a notification's record whether the sandbox got it instead of its recipient."""
+"""Tells whether a notification went to the sandbox instead of its real recipient.
+
+The sandbox is Notify's built-in fake provider, for development and tests. A notification that it
+has accepted looks sent, so the provider's name and message id are used to tell the difference.
+"""
 
 import re
 from collections.abc import Container
 from typing import Final
 
 SANDBOX_SERVICES: Final = ("push", "whatsapp")
-"""The channels whose vendors the sandbox plays in their own formats."""
+"""The channels for which the sandbox imitates the real vendors' APIs."""
 DIVERTED: Final = "sandbox:"
 """The prefix of the provider's id for a request that the setting ``sandbox`` has diverted."""
 _SANDBOX_ID: Final = re.compile(r"(?:sms|email)-[0-9]{6,}")
@@ -14,10 +18,10 @@ _SANDBOX_ID: Final = re.compile(r"(?:sms|email)-[0-9]{6,}")
 def went_to_sandbox(
     provider: str | None, provider_id: str | None, names: Container[str] = ()
 ) -> bool:
-    """Whether the sandbox issued this provider id.
+    """Whether ``provider_id``, the id that the provider gave a message, came from the sandbox.
 
-    ``names`` are the providers that point at it now. A name alone proves nothing, because the
-    provider may have pointed at a real server then.
+    ``names`` are the providers that are currently configured to use the sandbox. The name alone
+    proves nothing, because the provider may have used a real server at the time of the send.
     """
     id = provider_id or ""
     is_likely = provider is not None and (provider.startswith("sandbox") or provider in names)

@@ -1,10 +1,12 @@
-"""Second tries: an SMS or WhatsApp message that was undelivered goes to another provider. Pure.
+"""The rules for second tries: sending an undelivered SMS or WhatsApp message by another provider.
 
-A second try is generation 2 of the same id. It gets a record only once a provider has accepted it,
-or may have. Until then, and if it is never sent, the first try's record is the latest.
+A second try is triggered by a provider's receipt that says "undelivered". Each send of one id is a
+numbered generation, and a second try is generation 2. It gets a record in the archive only once a
+provider has accepted it, or may have. Until then, and if it is never sent, the first try's record
+is the latest.
 
-A replay can be generation 2 too. So a second try's message, ledger entry, dead letter and record
-each say that they are one.
+A replay (sending a failed notification again) can be generation 2 too. So a second try is marked as
+such in its queued message, its state in Redis, its dead letter and its record.
 """
 
 from collections.abc import Iterable, Mapping
@@ -24,7 +26,7 @@ SECOND: Final = 2
 
 
 class Generation(Protocol):
-    """A record, or an entry of the ledger."""
+    """One send of an id: a record in the archive, or an entry of the ledger in Redis."""
 
     @property
     def generation(self) -> int: ...
@@ -36,7 +38,8 @@ class Generation(Protocol):
 def is_eligible(envelope: Envelope) -> bool:
     """Whether a message is of a kind that can get a second try.
 
-    A step that waits for a receipt falls back instead, if its run has a later step.
+    A workflow's message gets none if its step waits for a delivery receipt and a later step exists.
+    The workflow then falls back to that later step instead.
     """
     if envelope.generation != FIRST or envelope.kind not in (Kind.PLAIN, Kind.MESSAGE):
         return False
@@ -47,7 +50,8 @@ def is_eligible(envelope: Envelope) -> bool:
 def second_envelope(first: Envelope, provider: str) -> Envelope:
     """Returns the second try of a message that ``provider`` has accepted.
 
-    The acceptance has ended the step of a run's message, whose deadline therefore no longer holds.
+    For a workflow's message, that acceptance has completed its step. The second try therefore has
+    the expiry of the whole workflow, and not the step's deadline.
     """
     message = first.notification
     if changes := message.labels and without_fallback(message.labels):
@@ -84,10 +88,10 @@ def is_stopped_by(receipts: Iterable[AppliedReceipt]) -> bool:
 
 
 def is_second_try(later: Generation, first: NotificationRecord | None) -> bool:
-    """Whether a second try has opened a generation, and not a replay.
+    """Whether the generation ``later`` is a second try, and not a replay.
 
-    The records of 0.9 do not say that. The record of the ``first`` generation then tells: only a
-    sent message has a deadline, and that is never replayed.
+    Release 0.9 did not store that, so the record of the ``first`` generation decides for its data:
+    only a sent message has a deadline for a second try, and a sent message is never replayed.
     """
     if later.is_second_try:
         return True
@@ -95,14 +99,15 @@ def is_second_try(later: Generation, first: NotificationRecord | None) -> bool:
 
 
 def has_unsent_try(first: NotificationRecord) -> bool:
-    """Whether a record has taken over the attempts of a second try that no provider took."""
+    """Whether the first try's record has the attempts of a second try that no provider accepted."""
     return any(each.get("generation") == SECOND for each in first.attempts)
 
 
 def with_first_delivery(generations: Mapping[int, NotificationRecord]) -> NotificationRecord | None:
-    """Returns the latest record as ``delivered``, if only its first try says so yet.
+    """Returns the latest record changed to ``delivered``, if the first try has arrived after all.
 
-    Without a route, it is no evidence for the provider of the second try.
+    Returns None if there was no second try, or if nothing needs to change. The result has no
+    ``route``, so that the delivery is not credited to the provider of the second try.
     """
     first, latest = generations.get(FIRST), generations[max(generations)]
     if first is None or first.state is not State.DELIVERED or latest.state is State.DELIVERED:

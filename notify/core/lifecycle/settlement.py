@@ -1,4 +1,13 @@
-"""Applies receipts to a notification: finds their generation, and derives the new state. Pure."""
+"""Applies providers' delivery receipts to the record of a notification, which is called settling.
+
+Receipts can be late, repeated, out of order or contradictory. An id can also be sent several times,
+and each send, called a generation, has its own record. ``generation_of`` finds the generation that
+a receipt is about, and ``settle`` computes that record's new state. The other functions say what
+else follows from a receipt, such as suppressing (blocking) an address. Nothing here does I/O.
+
+A second try is a generation that sends an undelivered message through another provider. A copy is a
+cc or bcc address of an email.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
@@ -14,7 +23,9 @@ from notify.core.lifecycle.second_tries import awaits_second_try
 from notify.core.outcomes import PARTLY_ACCEPTED, Reason
 
 SharingProviders = Callable[[DeliveryReceipt], Collection[str]]
-"""Returns the other providers on the vendor account at whose URL a receipt has arrived."""
+"""A function that returns the other providers that use the same vendor account as a receipt's
+provider. The vendor may send their receipts to the same URL.
+"""
 
 
 def no_sharing(receipt: DeliveryReceipt) -> Collection[str]:
@@ -26,12 +37,15 @@ def generation_of(
     generations: Collection[NotificationRecord],
     sharing: Collection[str] = (),
 ) -> NotificationRecord | None:
-    """Returns the generation that a receipt speaks of, or None if that has no result yet.
+    """Returns the record of the generation that a receipt is about; None if none has an outcome
+    yet.
 
-    A provider is believed only about what was offered to it, or to those ``sharing`` its account,
-    and a tenant's account only about that tenant's messages.
-    If the receipt does not name the generation, the provider's id decides, and then the latest that
-    had begun when it came.
+    A receipt counts only for a notification that was offered to its provider, or to a provider
+    ``sharing`` the same vendor account. A receipt from a tenant's account counts only for that
+    tenant's messages.
+
+    If the receipt names no generation, the one with the same provider's message id is chosen, and
+    otherwise the latest one that had begun when the receipt arrived.
     """
     possible = [
         each
@@ -59,7 +73,9 @@ def generation_of(
 def _may_deny_second_try(
     receipt: DeliveryReceipt, first: NotificationRecord, sharing: Collection[str]
 ) -> bool:
-    """Whether a further failure may be that of a second try, whose record has not come yet."""
+    """Whether an "undelivered" receipt may be about a second try whose record has not arrived
+    yet.
+    """
     if receipt.state is not ReceiptState.UNDELIVERED or receipt.unwanted or receipt.generation:
         return False
     names_first = bool(receipt.provider_id) and receipt.provider_id == first.provider_id
@@ -70,9 +86,12 @@ def _may_deny_second_try(
 def provider_meant(
     receipt: DeliveryReceipt, record: NotificationRecord, sharing: Collection[str] = ()
 ) -> str | None:
-    """Returns the provider of the receipt's account that had the notification last, if one had."""
+    """Returns which of the receipt's provider and those ``sharing`` its account was tried last.
+
+    Returns None if the notification was offered to none of them.
+    """
     if record.state is State.UNKNOWN and not record.provider:
-        return receipt.provider  # The ledger has lost who had it.
+        return receipt.provider  # Redis has lost the record of which provider was tried.
     offered = record.provider, *(each.get("provider") for each in reversed(record.attempts))
     return next((each for each in offered if each == receipt.provider or each in sharing), None)
 
@@ -80,10 +99,10 @@ def provider_meant(
 def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> NotificationRecord:
     """Returns the record after these receipts of its generation, whatever their order and repeats.
 
-    The final state that came first stays, except that an email can bounce after it was delivered,
-    and that on some channels a delivery prevails. Every provider that was tried can prove a
-    delivery, even one that answered with an error. Only the one that had the notification in the
-    end can deny it.
+    The first final state stays, with two exceptions: an email can bounce after it was delivered,
+    and on some channels "delivered" overrides "undelivered". Any provider that was tried can report
+    a delivery, even one that answered the request with an error. Only the provider that had the
+    notification last can report a failure.
 
     A long SMS is delivered when all its parts are, so ``receipts`` must include the earlier
     receipts of its parts. If their number is unknown, the first part counts until another fails.
@@ -127,7 +146,7 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
 
 
 def _second_try_until(record: NotificationRecord, receipt: DeliveryReceipt) -> datetime | None:
-    """Returns the record's deadline, unless this is a failed receipt that causes no second try."""
+    """Returns the record's deadline for a second try; None if this failed receipt rules one out."""
     until = record.second_try_until
     if until and receipt.denies_delivery:
         return None if receipt.unwanted or receipt.received_at >= until else until
@@ -135,7 +154,7 @@ def _second_try_until(record: NotificationRecord, receipt: DeliveryReceipt) -> d
 
 
 def _was_partly_accepted(record: NotificationRecord, provider: str) -> bool:
-    """Whether the provider refused some parts of the SMS, so that the others prove nothing."""
+    """Whether the provider refused some parts of the SMS, so that delivered parts prove nothing."""
     attempts = ((each.get("provider"), each.get("code")) for each in record.attempts)
     return (provider, PARTLY_ACCEPTED) in attempts
 
@@ -179,7 +198,9 @@ def apply_receipt(receipt: DeliveryReceipt, record: NotificationRecord) -> Appli
 
 
 def awaiting_run(record: NotificationRecord) -> str | None:
-    """Returns the id of the run that waits for the final receipt that this message now has."""
+    """Returns the id of the workflow run that waits for this message's final receipt, once it
+    came.
+    """
     settled = record.state in (State.DELIVERED, State.UNDELIVERED) and not awaits_second_try(record)
     awaited = settled and InternalLabels(record.labels).until == "delivered"
     return InternalLabels(record.labels).run if awaited else None
@@ -205,7 +226,7 @@ def whom_to_suppress(
 
 
 def is_complaint(receipt: DeliveryReceipt) -> bool:
-    """Whether a receipt reports spam anew. An unsubscribe and a phone's STOP are no complaints."""
+    """Whether a receipt is a new spam complaint, unlike an unsubscribe or a STOP from a phone."""
     opted_out = receipt.state is ReceiptState.OPTED_OUT and not receipt.denies_delivery
     return opted_out and not receipt.unsubscribe and not has_phone_numbers(receipt.channel)
 
@@ -220,6 +241,9 @@ def contradicts(receipt: DeliveryReceipt, state: State) -> bool:
 
 
 def suppresses(receipt: DeliveryReceipt, state: State) -> bool:
-    """Whether a receipt adds a cause of suppression. An address that was reached is not dead."""
+    """Whether a receipt is a reason to suppress its address: an opt-out, or a dead address.
+
+    A report of a dead address is ignored if it contradicts the notification's ``state``.
+    """
     dead_address = receipt.suppress and not contradicts(receipt, state)
     return dead_address or receipt.state is ReceiptState.OPTED_OUT or receipt.refuses_marketing

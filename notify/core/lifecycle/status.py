@@ -1,8 +1,12 @@
-"""The status of a notification, derived from the evidence in each store. Pure.
+"""Derives the status of a notification from what each store knows about it.
 
-The ledger knows the present. The archive knows receipts, the past, and notifications that RabbitMQ
-dead-lettered without a worker. Neither is complete, so every front end collects ``StatusEvidence``
-and asks ``derive_state`` and ``may_have_arrived``.
+The ledger, in Redis, knows the current progress. The archive, in SQL, knows the providers' delivery
+receipts, the past, and the dead letters (notifications that were given up), including those that no
+worker has seen. Neither is complete. So the API, the command line and the console all collect
+``StatusEvidence``, and call ``derive_state`` and ``may_have_arrived``, which do no I/O.
+
+A generation is one send of an id; a replay, which sends a dead letter again, starts the next. A
+parent is a notification that only produces others, such as a workflow sent to a person.
 """
 
 from collections.abc import Mapping, Sequence
@@ -34,7 +38,7 @@ DELIBERATE_REASONS: Final = frozenset(
         Reason.TOO_FREQUENT,
     }
 )
-"""The reasons that say that a notification was not wanted, or no longer."""
+"""The reasons which mean that a notification was not wanted, or had ceased to be wanted."""
 
 # The provider never responded, or the worker died during the send.
 _UNANSWERED_REASONS: Final = frozenset({Reason.UNKNOWN_OUTCOME, Reason.POISON})
@@ -93,13 +97,14 @@ class StatusEvidence:
     record: Recorded | None = None
     """The archive's record of the latest generation."""
     letter: Ending | None = None
-    """The dead letter in question; for a lookup, that of the latest generation."""
+    """The dead letter that is being judged. For a status lookup, it is the latest generation's."""
     receipts: Sequence[AppliedReceipt] = ()
     cancelled: bool = False
     """Whether an active cancellation covers the notification."""
     in_digest: bool = False
-    """Whether the notification is a digest item, which can be cancelled even after it was
-    routed."""
+    """Whether the notification was collected into a digest (one combined message). It can then be
+    cancelled even in the state ``ROUTED``.
+    """
 
 
 def derive_state(evidence: StatusEvidence) -> State | None:
@@ -118,9 +123,10 @@ def derive_state(evidence: StatusEvidence) -> State | None:
 def may_have_arrived(evidence: StatusEvidence) -> bool:
     """Returns whether sending the notification again could give its recipient a second copy.
 
-    That is so after any attempt without a response, whatever the later attempts said, until that
-    provider's receipt denies it. Attempts before a replay no longer count, because whoever replayed
-    it accepted that risk. They do count after a cancellation, which claims that nothing was sent.
+    An attempt that got no response may have arrived, whatever later attempts said, until that
+    provider's receipt says otherwise. Attempts before a replay do not count, because whoever
+    replayed the notification accepted that risk. They do count if it was cancelled, because the
+    state "cancelled" would claim that nothing was sent.
     """
     ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
     if any(each.receipt.state is ReceiptState.DELIVERED for each in evidence.receipts):
@@ -169,10 +175,11 @@ def _denied_sends(receipts: Sequence[AppliedReceipt]) -> set[tuple[str, str]]:
 
 
 def is_interruption(entry: Mapping[str, Any], kind: Kind) -> bool:
-    """Whether an entry of a history is an evaluation whose worker died.
+    """Whether an entry of a history says that a worker died while it was processing a parent.
 
-    The ledger stores it like a send without a response, but it is no attempt: a parent calls no
-    provider, and its children have records of their own. After ``ledger_lost``, they may not.
+    The ledger stores this like a send without a response. But nothing can have been sent, because a
+    parent calls no provider, and its children have records of their own. An entry with the reason
+    ``ledger_lost`` does not count, because the children's records may then be missing.
     """
     return kind in PARENT_KINDS and entry.get("reason") == Reason.WORKER_DIED
 
@@ -213,7 +220,7 @@ def _stored_state(evidence: StatusEvidence) -> State | None:
         if ledger.state in CLOSED_STATES:
             return ledger.state
         if ledger.state is State.SENT:
-            # A copy that was dead-lettered says nothing against the one that was sent.
+            # If one copy of the message was sent, it does not matter that a duplicate failed.
             return State.SENT if record.state in DEAD_STATES else record.state
         # With another time, the record is that of an earlier use of the id.
         if record.created_at == ledger.first_queued:

@@ -1,5 +1,6 @@
-"""The conventions that the stores share.
+"""Conventions that the stores in Redis and in the archive (the SQL database) share.
 
-``partitions`` divides the ids, and ``pages`` divides lists. ``stored_values`` reads what another
-release has written, and ``archive_meta`` names the rows by which Redis and SQL are compared.
+``partitions`` assigns ids to partitions, and ``pages`` has the result of a paginated read.
+``stored_values`` reads what another release has written. ``archive_meta`` names the rows of the
+archive that show whether Redis has lost data.
 """

@@ -1,4 +1,8 @@
-"""Reads a value that another version of Notify may have stored."""
+"""Converts between dataclasses and the dictionaries in which they are stored.
+
+A newer release of Notify may have stored fields that this release does not know, for example during
+a rolling upgrade. Reading therefore ignores unknown fields.
+"""
 
 from collections.abc import Mapping
 from typing import Any, ClassVar, Protocol, TypeVar
@@ -18,5 +22,5 @@ def from_known_fields(kind: type[_T], values: Mapping[str, Any]) -> _T:
 
 
 def field_values(value: _Dataclass) -> dict[str, Any]:
-    """Like ``asdict``, which takes ten times as long, because it copies each value deeply."""
+    """Returns a dataclass's fields by name. ``asdict`` copies deeply, and is ten times slower."""
     return {name: getattr(value, name) for name in value.__dataclass_fields__}

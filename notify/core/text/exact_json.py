@@ -1,7 +1,9 @@
 """JSON whose numbers keep the digits that they were written with.
 
-A float would turn ``1.10`` into ``1.1``, and round an amount of 18 digits. An ``ExactNumber`` is
-a float to all other code, so checks and stored hashes see what they have always seen.
+A float would turn ``1.10`` into ``1.1``, and round an amount of 18 digits, which would change the
+data that an application passes through Notify. The parser here returns such a number as an
+``ExactNumber``, which remembers its text, and the encoders write that text again. To all other code
+an ``ExactNumber`` is an ordinary float, so it affects neither validation nor stored hashes.
 """
 
 import json
@@ -16,7 +18,7 @@ _SLICE: Final = 65_536
 
 
 class ExactNumber(float):
-    """A number that Python would write differently than its JSON ``text``."""
+    """A float that keeps its original JSON ``text``, because Python would write other digits."""
 
     __slots__ = ("text",)
     text: str

@@ -1,4 +1,8 @@
-"""The adapter for the internals of Python's JSON encoder, which has no way to reuse its C part."""
+"""A faster JSON encoder for small values, built on the private parts of Python's ``json``.
+
+``JSONEncoder.encode`` constructs a new C encoder on every call, and has no public way to reuse one.
+This module constructs the C encoder once, and keeps that use of private names in one place.
+"""
 
 import json.encoder
 from collections.abc import Callable
@@ -11,9 +15,9 @@ def reused_encoder(
     sort_keys: bool = False,
     default: Callable[[Any], Any] | None = None,
 ) -> Callable[[Any], str]:
-    """Like ``JSONEncoder(...).encode`` without spaces, which builds an encoder for each value.
+    """Returns a function that encodes a value as JSON without spaces, always with one C encoder.
 
-    It is only for checked values: it does not notice one that contains itself.
+    Use it only for validated values, because it does not detect circular references.
     """
     module = vars(json.encoder)
     text = module["encode_basestring_ascii" if ensure_ascii else "encode_basestring"]

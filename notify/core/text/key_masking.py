@@ -3,10 +3,14 @@
 import re
 from typing import Final
 
-# Also a key that was cut off or changed in case. A pattern that begins with "_" is quick to find.
+# Matches "notify_live_ID_SECRET" and "notify_test_ID_SECRET", even if the key was cut off or its
+# case was changed. The pattern starts at the "_", because a literal first character is quick to
+# find.
 _KEY: Final = re.compile(r"(_(?i:(?<=otify_)(?:live|test))_[0-9A-Za-z]{8}_)[0-9A-Za-z]+")
 
 
 def without_api_keys(text: str) -> str:
-    """Masks the secret of whatever has the form of an API key. Its id, which is public, stays."""
+    """Replaces the secret part of each API key in a text with ***, and keeps the key's public
+    id.
+    """
     return _KEY.sub(r"\1***", text) if _KEY.search(text) else text

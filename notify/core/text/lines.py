@@ -1,4 +1,9 @@
-"""Repairs a text that must be one line, but was copied from a file, a form or an email."""
+"""Repairs a text that must be one line, such as the value of an email header.
+
+Text that is copied from a file, a form or another email often brings along a final line break,
+tabs, or the folding of a long mail header. Removing these is harmless, and spares the caller a
+validation error.
+"""
 
 import re
 from typing import Final
@@ -6,7 +11,7 @@ from typing import Final
 _BLANKS: Final = " \t\r\n\x85\u2028\u2029"
 _BREAK_OR_TAB: Final = re.compile("[\t\r\n\x85\u2028\u2029]")
 _FOLD_OR_TABS: Final = re.compile(r"\r?\n[ \t]++|\t++")
-# Far more than any line. Repairing megabytes would only delay their refusal.
+# A longer text is not repaired. Validation will refuse it anyway, so the work would be wasted.
 _LONGEST: Final = 100_000
 
 

@@ -1,4 +1,7 @@
-"""TRUE and FALSE as spreadsheets write them into a CSV file, in the language of their user."""
+"""Recognizes TRUE and FALSE in a CSV file, in the languages in which spreadsheets write them.
+
+A German spreadsheet, for example, exports its booleans as WAHR and FALSCH.
+"""
 
 from typing import Final
 
@@ -20,6 +23,6 @@ def truth_of(word: str) -> bool | None:
 def may_be_name(word: str) -> bool:
     """Whether a word for TRUE or FALSE is more likely a name, like Vero.
 
-    Spreadsheets write capitals.
+    Spreadsheets write booleans in capitals, so VERO is not taken for a name.
     """
     return word.upper() in _ALSO_NAMES and not word.isupper()

@@ -1,8 +1,9 @@
-"""The site's time, which is that of Redis.
+"""The clock that all hosts of a site (one installation of Notify) share: that of Redis.
 
-A cancellation or an erasure covers what was accepted before it, so all hosts must date both by one
-clock. ``stores.clock`` measures this host's offset. Until then, and so in an application that only
-uses ``Client``, the site's time is the host's.
+A cancellation, or the erasure of a person's data, applies to the notifications that were accepted
+before it, so all hosts must date these events by the same clock. ``stores.clock`` measures how far
+this host's clock is from Redis's. Before the first measurement the host's own time is used, and
+that is always so in an application that only uses ``Client``.
 """
 
 import time
@@ -10,10 +11,11 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final
 
-# Seconds: a larger change against the monotonic clock is a jump of the host's clock.
+# If the host's clock moves by this many seconds against the monotonic clock, it has jumped.
 _JUMP: Final = 0.5
-# For so many seconds after a measurement, a jump is ignored. Later it counts as a correction,
-# because the monotonic clock stands still while a machine is suspended.
+# For this many seconds after a measurement, a jump of the host's clock is compensated. After that,
+# the host's clock is trusted, because the monotonic clock stands still while a machine is
+# suspended.
 _FRESH: Final = 60.0
 
 
@@ -37,8 +39,9 @@ class SiteClock:
     def measure(self, ask: Callable[[], float]) -> float:
         """Measures the offset, and returns the measurement's uncertainty in seconds.
 
-        ``ask`` returns Redis's time, which was read at an unknown moment during the call. So the
-        offset changes only if the response contradicts it, and a slow one does no harm.
+        ``ask`` returns Redis's time, which was read at an unknown moment during the call, so it
+        gives only a range of possible offsets. The offset changes only if it is outside that range.
+        A slow response therefore does no harm.
         """
         asked, theirs, wall = self._steady(), ask(), self._wall()
         answered = self._steady()

@@ -1,7 +1,8 @@
-"""Support for a ``send_at`` in each person's own time zone.
+"""Sending at a time of day in each person's own time zone, such as 09:00 wherever they are.
 
-The run is published when that time comes in the first zone of the world. The router then holds it
-until the time has come in the zone that the person has at that moment.
+This applies to a run (one workflow sent to one person) whose ``send_at`` has no UTC offset. The run
+is queued when that time arrives in the world's earliest time zone. The worker then makes it wait
+until the time has arrived in the zone that the person has at that moment.
 """
 
 import re
@@ -33,15 +34,21 @@ def read_local_time(value: Any, field: str = "local_time") -> str:
 
 
 class Lateness(NamedTuple):
-    """The parsed field ``late``, which the beat sets if an occurrence is not for every zone."""
+    """The parsed field ``late`` of a run, which says for which time zones the run comes too late.
+
+    The scheduler sets the field if a scheduled send should go only to the people whose local time
+    came recently enough, for example after an outage.
+    """
 
     before: datetime
-    """A person whose time came before this instant does not get the notification."""
+    """A person whose local send time came before this instant does not get the notification."""
     is_unknown: bool = False
-    """Whether they may have got it already, before a restore."""
+    """Whether such a person may already have got it, before data was restored from a backup."""
     excused: datetime | None = None
-    """A person whose time came before this instant is skipped, instead of missed. It is never
-    after ``before``, so a worker that ignores it sends them nothing either."""
+    """A person whose local send time came before this instant counts as skipped on purpose, and not
+    as missed. It is never after ``before``, so a worker that ignores this field sends them nothing
+    either.
+    """
 
     def to_dict(self) -> dict[str, Any]:
         excused = {"excused": self.excused.isoformat()} if self.excused else {}
@@ -49,7 +56,7 @@ class Lateness(NamedTuple):
 
     @classmethod
     def from_dict(cls, values: Any) -> Self:
-        """Raises ``InvalidNotification``."""
+        """Reads the result of ``to_dict``. Raises ``InvalidNotification``."""
         if not isinstance(values, Mapping) or not (before := read_time(values.get("before"))):
             raise InvalidNotification("late", "is not as Notify writes it")
         return cls(before, values.get("unknown") is True, read_time(values.get("excused")))

@@ -1,4 +1,4 @@
-"""Calendar months in UTC, by which usage is shown and kept."""
+"""Calendar months in UTC, the periods for which usage (how much was sent) is reported and kept."""
 
 import re
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from typing import Final, Self
 from notify.errors import InvalidInput
 
 USAGE_MONTHS: Final = 13
-"""Usage is kept for so many whole months before the current one."""
+"""The number of whole months before the current one for which usage is kept."""
 _MONTH: Final = re.compile(r"(2[0-9]{3})-(0?[1-9]|1[0-2])")
 
 

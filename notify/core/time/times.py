@@ -70,12 +70,18 @@ def in_words(seconds: float) -> str:
 
 
 def both_offsets(local: datetime, tz: tzinfo) -> tuple[datetime, datetime]:
-    """A local time in UTC, by the offset before a clock change and by the offset after it."""
+    """Converts a local time to UTC twice: with the offsets before and after a change of the clocks.
+
+    The results differ only if the change, such as daylight saving, skips or repeats that time.
+    """
     early, late = (local.replace(tzinfo=tz, fold=fold).astimezone(UTC) for fold in (0, 1))
     return early, late
 
 
 def local_instants(local: datetime, tz: tzinfo) -> tuple[datetime, ...]:
-    """The one or two instants of a local time. A skipped time is read with the earlier offset."""
+    """Returns the instant of a local time, or both instants if a change of the clocks repeats it.
+
+    A time that the change skips is read with the offset from before the change.
+    """
     early, late = both_offsets(local, tz)
     return (early, late) if early < late else (early,)

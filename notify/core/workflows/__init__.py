@@ -1,5 +1,8 @@
-"""The values of workflows.
+"""The value types of workflows, which say on which channels a person is notified, and in what
+order.
 
-``runs`` have ``conditions``, a ``history`` and ``results``. Both ``broadcasts`` and ``sequences``
-start runs, and ``sequence_replies`` end a sequence. ``inbox`` has the items that a run can store.
+``runs`` defines a run: one workflow sent to one person. A run has a ``history`` of events and one
+of the ``results``, and its messages carry ``conditions``. ``broadcasts`` start runs for many
+people, and ``sequences`` start runs at planned times, until one of the ``sequence_replies`` or
+something else ends the sequence. ``inbox`` has the items of the in-app inbox.
 """

@@ -1,8 +1,12 @@
-"""Broadcasts: one workflow for the subscribers of topics and for listed people.
+"""Broadcasts: one workflow sent to the subscribers of topics, and to people listed by id.
 
-A broadcast is a notification on the channel ``person`` whose field ``broadcast`` has its audience.
-The router evaluates it like a run, and publishes one page of runs each time. The broadcast, its
-runs and their messages have a ``via``.
+A broadcast is a notification on the channel ``person`` whose field ``broadcast`` describes its
+audience. A worker fans it out, one page at a time, into runs: one notification for each person,
+which in turn produces messages such as an SMS or an email.
+
+This module validates the audience, and defines the field ``via``. The broadcast, its runs and their
+messages carry that field, which says when the broadcast was due and how a person was found. A
+person's key is the hash of their id.
 """
 
 import re
@@ -58,8 +62,8 @@ def read_ids(field: str, ids: Any) -> list[str]:
 def read_audience(audience: Any) -> dict[str, Any]:
     """Checks the field ``broadcast``, and returns its stored form. Raises ``InvalidNotification``.
 
-    It has ``topics`` and ``people``. The ids in ``exclude`` are stored as hashes, in ``excluded``.
-    ``rate`` names the bucket of the API key that has sent it.
+    The stored form has ``topics`` and ``people``. The ids in ``exclude`` are stored as hashes, in
+    ``excluded``. ``rate`` names the rate limit of the API key that has sent the broadcast.
     """
     known = {"topics", "people", "exclude", "excluded", "rate"}
     if not isinstance(audience, Mapping) or not audience.keys() <= known:
@@ -106,7 +110,7 @@ class FanOutProgress:
     due: str = ""
     """The time at which the broadcast was first due. A repeated request must not move it."""
     moved: bool = False
-    """Whether fairness has moved the broadcast's runs to the bulk queues."""
+    """Whether the broadcast's runs were moved to the bulk queues, to be fair to other senders."""
 
     @classmethod
     def from_dict(cls, values: Mapping[str, Any]) -> Self:
@@ -157,8 +161,8 @@ class BroadcastOrigin:
     def still_leads_to(self, person: Person, subscribed: Mapping[str, datetime]) -> bool:
         """Whether the person was listed, or has followed one of the topics ever since ``due``.
 
-        ``subscribed`` has the times of their subscriptions. An erasure by 0.3 may have left those
-        in place.
+        ``subscribed`` has the time at which the person subscribed to each topic. A subscription
+        from before the person's erasure does not count: release 0.3 may have left it in place.
         """
         times = (subscribed[each] for each in self.topics if each in subscribed)
         return not self.topics or any(

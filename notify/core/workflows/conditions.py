@@ -1,7 +1,13 @@
-"""``Conditions``: the checks on a person that a worker repeats before sending a run's message.
+"""The checks that a worker repeats just before it sends a message of a workflow.
 
-They travel in a label, so that they survive retries, dead letters and replays. A message that
-0.3 or earlier has queued has none, and is not checked.
+A run (one workflow sent to one person) goes through the workflow's steps, and publishes messages
+such as an SMS. While a message waits in a queue, the person may change their address or enter quiet
+hours, or an earlier step may reach them after all. ``Conditions`` tells the worker what to check
+for this message.
+
+The conditions are encoded in one of the message's labels, so that they survive retries, and being
+sent again after a failure. A message that release 0.3 or earlier has queued has none, and is not
+checked.
 """
 
 from collections.abc import Mapping
@@ -23,6 +29,11 @@ _MAX_LABEL_VALUE: Final = 256
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Conditions:
+    """What a worker must check or fill in before it sends one message of a run.
+
+    A run's ``to`` is the field with which a request overrides the person's stored data.
+    """
+
     READ: ClassVar = "read"
 
     stored: tuple[str, ...] = ()
@@ -37,24 +48,32 @@ class Conditions:
     zone: str = ""
     """The zone from the run's ``to``, which replaces the person's."""
     optional: bool = False
-    """Whether the category counts as optional, whatever ``categories.toml`` says."""
+    """Whether the person may opt out of the message's category, whatever ``categories.toml``
+    says.
+    """
     after_whatsapp: bool = False
     """Whether the message is a marketing SMS that follows its run's WhatsApp step."""
     of_tenant: tuple[str, ...] = ()
-    """The fields that an email takes from its tenant at each attempt, such as ``sender``."""
+    """The fields, such as ``sender``, that an email takes from its tenant (a customer organization)
+    at each attempt.
+    """
     with_step: bool | None = None
-    """Whether the message expires with its step, because a later step takes its place. None if
-    its run does not watch it, or 0.5 or earlier has queued it."""
+    """Whether the message expires when its step ends, because a later step then takes its place.
+    None if the run does not wait for the message's outcome, or if release 0.5 or earlier has queued
+    it.
+    """
     run_expiry: int | None = None
     """The run's own ``expires_at`` in epoch seconds, if the message expires with its step."""
     unless: tuple[str, ...] = ()
-    """What makes a fallback needless: a delivery on one of these channels of earlier steps, or
-    with ``READ``, that the run's inbox item is read."""
+    """For a message of a later step, what makes the message unnecessary: a delivery on one of these
+    channels of the earlier steps or, with the entry ``READ``, that the person has read the run's
+    inbox item.
+    """
 
     def to_label(self) -> str:
         """Encodes the conditions as a label, such as "stored=sms|waits|quiet=22:00-07:00".
 
-        Spans that do not fit are left out.
+        If the label would be too long, the last spans of the quiet hours are left out.
         """
         values = {"stored": ",".join(self.stored), "zone": self.zone, "quiet": ";".join(self.quiet)}
         values["of_tenant"] = ",".join(self.of_tenant)
@@ -103,8 +122,8 @@ _NO_CONDITIONS: Final = Conditions()
 def ends_with_step(labels: Mapping[str, str]) -> bool:
     """Whether a message expires when its workflow step ends.
 
-    A message that 0.5 or earlier has queued does not say so, and counts if its run waits for its
-    outcome.
+    A message that release 0.5 or earlier has queued lacks ``with_step``. It is taken to expire with
+    its step if its run waits for its outcome.
     """
     stated = Conditions.of(labels).with_step
     return InternalLabels(labels).until is not None if stated is None else stated
@@ -137,9 +156,10 @@ def for_any_recipient(labels: Mapping[str, str]) -> Mapping[str, str]:
 
 
 def without_conditions(labels: Mapping[str, str]) -> Mapping[str, str]:
-    """Returns the labels as lookups, callbacks and cancellations need them.
+    """Returns the labels without those that only a worker reads.
 
-    They lack what only a worker reads: the conditions, and the template's category and secrecy.
+    Those are the conditions, the template's category, and the mark of a secret template. Status
+    lookups, callbacks and cancellations use the remaining labels.
     """
     if not labels:
         return labels

@@ -1,7 +1,12 @@
-"""The events of a run's history as typed values. Decisions use their fields, never their sentences.
+"""Reads the history of a run (one workflow sent to one person) as typed events.
 
-Every stored entry has the keys ``reason``, ``detail`` and ``code``.
-Releases up to 0.5.0 wrote no other fields, so ``read_event`` derives those from their sentences.
+The history lists what has happened to a run: a message was published, a channel was skipped, a step
+failed, and so on. It is shown to operators, and Notify reads it to continue the run and to judge
+its result. A digest, which combines several runs as its items, has a history too.
+
+Every stored entry has the keys ``reason`` (the kind of event), ``detail`` (a sentence for people)
+and ``code``. Decisions use an event's fields, never its sentence. Releases up to 0.5.0 stored no
+further fields, so for their entries ``read_event`` derives the fields from the sentence.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,14 +23,14 @@ ALWAYS: Final = -1
 class Cause(StrEnum):
     """Why an event happened. The values are a stored format."""
 
-    # A channel was passed over.
+    # A channel was skipped.
     NO_ADDRESS = "no_address"
     OPTED_OUT = "opted_out"
     """The person has an address, but has switched the category off or has unsubscribed."""
     SWITCHED_OFF = "switched_off"
     """The person has no address, and has switched the category off too."""
     BLOCKED = "blocked"
-    """The category is required, but a STOP or a complaint blocks the address."""
+    """The person cannot opt out of the category, but a STOP or a complaint blocks the address."""
     SUPPRESSED = "suppressed"
     INVALID = "invalid"
     """The message cannot be built, for example because it is too long."""
@@ -49,16 +54,16 @@ class Cause(StrEnum):
     NOT_SENT = "not_sent"
     NOT_DELIVERED = "not_delivered"
     NOT_READ = "not_read"
-    # A run or a message is held.
+    # A run or a message has to wait.
     QUIET_HOURS = "quiet_hours"
     COLLECTING = "collecting"
     LOCAL_TIME = "local_time"
     EARLIER_STEP = "earlier_step"
-    # A finished email has lost something at a provider that takes no MIME message.
+    # A ready-made MIME email lost something when it was converted for a provider without MIME.
     CONVERTED = "converted"
-    # An email's recipient does not get it, and its copies were queued without them.
+    # An email's main recipient does not get it, so its cc and bcc copies were queued separately.
     SEPARATE_COPIES = "separate_copies"
-    # A message has the default in place of a tenant's text.
+    # A message uses the default text, because the tenant's own text could not be used.
     UNFIT_TEXT = "unfit_text"
     # A run takes no further step.
     CAPPED = "capped"
@@ -66,13 +71,15 @@ class Cause(StrEnum):
     ALL_READ = "all_read"
     ALL_UNWANTED = "all_unwanted"
     TOO_FREQUENT = "too_frequent"
-    """Other runs have the places of ``at_most``. The event's ``code`` may name one."""
+    """Other runs have used up the workflow's ``at_most`` limit. The event's ``code`` may name one
+    of them.
+    """
     # A digest's items have changed.
     CLOSED = "closed"
     SPLIT = "split"
     ITEMS_READ = "items_read"
     ITEMS_UNWANTED = "items_unwanted"
-    # An attempt has failed, and its reason has several causes.
+    # An attempt has failed with a reason that can have several causes. These tell them apart.
     THROTTLE = "throttle"
     UNKNOWN_CATEGORY = "unknown_category"
     ITEMS_LOST = "items_lost"
@@ -136,7 +143,8 @@ _WITH_IDS: Final = frozenset(
 def read_event(entry: Mapping[str, Any]) -> HistoryEvent:
     """Reads a history entry that any release has stored.
 
-    In a dead letter, any publisher may have written it.
+    The entry may come from a dead letter that any publisher has written, so no field is trusted to
+    exist or to have the right type.
     """
     get = entry.get
     kind, detail, code = str(get("reason") or ""), str(get("detail") or ""), str(get("code") or "")
@@ -212,7 +220,7 @@ _OLD_FAILURES: Final = {
 
 
 def failure_cause(attempt: Mapping[str, Any]) -> str:
-    """Returns the ``Cause`` of a failed attempt of any release, or "" if its reason says it all."""
+    """Returns the ``Cause`` of a failed attempt, or "" if its reason needs no further cause."""
     reason, detail = attempt.get("reason"), str(attempt.get("detail"))
     old = (v for (own, words), v in _OLD_FAILURES.items() if own == reason and words in detail)
     return str(attempt.get("cause") or next(old, ""))
@@ -232,9 +240,11 @@ def _from_sentence(kind: str, detail: str, code: str) -> HistoryEvent:
 
 
 def _with_always(events: list[HistoryEvent]) -> list[HistoryEvent]:
-    """Marks the ``always`` messages that 0.5 or earlier has stored, as far as the order shows.
+    """Infers which messages were ``always`` messages, in events from release 0.5 or earlier.
 
-    A run goes on after a step's message only with an ending that names the message.
+    Those events have no step number. After a step's message, a run continues only with an event
+    that ends the step and names that message. So if the run has continued without such an event,
+    the message was sent outside the steps.
     """
     for position, event in enumerate(events):
         if event.step is None and event.kind == HistoryKind.MESSAGE:

@@ -1,4 +1,9 @@
-"""The items of the in-app inbox, and the message that carries an item to the archiver."""
+"""The items of the in-app inbox, and the AMQP message in which a new item travels.
+
+The inbox is the channel whose notifications an application shows in its own interface. To deliver
+one, a worker publishes it with ``encode_item``. The archiver (the process that writes to the SQL
+archive) decodes and stores it, and the API reads it from there.
+"""
 
 import json
 import re
@@ -22,8 +27,8 @@ _PERSON_KEY: Final = re.compile(r"[0-9a-f]{32}")
 class InboxItem:
     """One notification in a person's inbox. ``title`` and ``body`` are plain text, never HTML.
 
-    ``id`` is the notification's id, and ``at`` is when it was sent. ``category`` and ``run`` are
-    set if a workflow sent it.
+    ``id`` is the notification's id, and ``at`` is when it was sent. If a workflow sent it,
+    ``category`` is set, and ``run`` is the id of the run (that workflow sent to this person).
     """
 
     id: str
@@ -106,7 +111,10 @@ def decode_item(body: bytes) -> NewItem:
 
 @dataclass(frozen=True, slots=True)
 class InboxPart:
-    """A tenant's items of an inbox; ``with_general`` adds those that have no tenant."""
+    """Selects the items of an inbox that belong to one tenant (a customer organization).
+
+    ``with_general`` also selects the items that have no tenant.
+    """
 
     tenant: str
     with_general: bool = False

@@ -1,6 +1,12 @@
-"""Whether a run has reached its person, and which of its failures need attention. Pure.
+"""Decides whether a run has reached its person, and which of its failures need attention.
 
-A status and the archiver each collect ``RunFacts``, and both ask ``judge_run``.
+A run is one workflow sent to one person. It takes the workflow's steps in turn, each of which sends
+messages, until one reaches the person. The workflow's ``always`` messages are sent outside the
+steps. A run may also become an item of a digest, which then takes the steps for all its items.
+
+A failed message is no problem if a later step has succeeded, so the result depends on the run, its
+messages and its digest together. Status lookups and the process that writes the archive both
+collect these as ``RunFacts``, and call ``judge_run``, which does no I/O.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -36,7 +42,7 @@ _EXCLUSIONS: Final[Mapping[str, str]] = {
     Cause.OPTED_OUT: Reason.OPTED_OUT,
     Cause.SWITCHED_OFF: Reason.OPTED_OUT,
 }
-"""The causes for which a channel is passed over on purpose, each with the cause of the result."""
+"""Maps each cause for which a channel is skipped on purpose to the cause given in the result."""
 
 
 class MemberStatus(NamedTuple):
@@ -76,7 +82,8 @@ class MemberStatus(NamedTuple):
 class RunFacts(NamedTuple):
     """The facts from which the result of a run or a digest is derived.
 
-    ``messages`` has each message that its history names, by id.
+    ``own`` is the status of the run or digest itself. ``messages`` has the status of each message
+    that its history names, by id.
     """
 
     own: MemberStatus
@@ -98,7 +105,9 @@ class Judgment(NamedTuple):
     cause: str | None = None
     """Why the person was not reached: a ``Reason``, a ``Cause`` or ``NOT_CONFIRMED``."""
     concerns: tuple[str, ...] = ()
-    """The ids in the run's family that need attention, until they are dismissed or cancelled."""
+    """The ids that an operator should look at, until they are dismissed or cancelled. They can be
+    those of the run, of its digest or of their messages.
+    """
 
 
 def judge_run(run: RunFacts) -> Judgment:
@@ -136,8 +145,10 @@ def without_record(
 ) -> MemberStatus:
     """Returns the outcome to assume for a message or a digest that has no record.
 
-    It counts as queued, unless its record may be gone. ``history`` is the one that names it. An
-    erasure deletes records that a result was based on.
+    It counts as queued, unless its record may have been deleted, in which case the state is None.
+    That is possible if ``history`` names it at a time before ``kept_since``. It is also possible if
+    the run has a final ``stored`` result, because erasing a person deletes the records behind a
+    result.
     """
     named = (read_time(each.get("at")) for each in history if each.get("code") == id)
     is_old = any(at and at < kept_since for at in named)
@@ -219,9 +230,10 @@ def _has_no_steps(
 
 
 def _while_it_had(item_id: str, digest: RunFacts) -> RunFacts:
-    """Returns a digest's facts for the time during which the digest contained this item.
+    """Returns a digest's facts as they concern one of its items.
 
-    For an item that a digest has left out, the digest ends there, as if it was cancelled.
+    If the digest has dropped the item, its history is cut off at that event, and it counts as
+    cancelled. Events that drop only other items are left out.
     """
     for length, event in enumerate(digest.history, 1):
         if item_id in left_out_items(event):

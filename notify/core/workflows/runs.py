@@ -1,6 +1,12 @@
-"""Runs: a run is one workflow sent to one person, as a notification on the channel ``person``.
+"""The constants of runs, and the kinds of events in a run's history.
 
-A run produces messages, which are ordinary notifications. Their ids and labels tie them to the run.
+A run is one workflow sent to one person. It is queued as a notification on the channel ``person``.
+The router, which is a part of the worker, takes it through the workflow's steps, and publishes its
+messages as ordinary notifications on channels such as SMS. Their ids and labels tie them to the
+run.
+
+A run's history is a list of entries, each of which is a failed attempt or an event. A digest
+combines several runs, its items, into one. A broadcast starts runs for many people.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,7 +16,7 @@ from typing import Any, Final
 PERSON: Final = "person"
 """The channel of runs."""
 ROUTER: Final = "router"
-"""The provider's name in a run's record."""
+"""The name that a run's record has in place of a provider's."""
 
 
 RUN_EMAIL_FIELDS: Final = ("recipient_name", "sender", "reply_to", "headers", "attachments")
@@ -27,7 +33,11 @@ EVENT: Final = "event"
 
 
 class HistoryKind(StrEnum):
-    """The ``reason`` of an event in a run's history. Its ``detail`` is a sentence for people."""
+    """The kind of an event in a run's history, which is stored as the entry's ``reason``.
+
+    The entry's ``detail`` is a sentence for people, and the meaning of its ``code`` depends on the
+    kind.
+    """
 
     STARTED = "started"
     """The first messages were rendered. ``code`` is the person's language."""
@@ -48,7 +58,9 @@ class HistoryKind(StrEnum):
     WITHDRAWN = "withdrawn"
     """A cancellation has taken the item out of the digest whose id is in ``code``."""
     BROADCAST = "broadcast"
-    """A broadcast has ended. ``code`` counts its runs, the excluded, and its audience: "9,1,10"."""
+    """A broadcast has ended. ``code`` has the numbers of its runs, of the people who were excluded,
+    and of its audience, such as "9,1,10".
+    """
     NOTE = "note"
 
 
@@ -57,7 +69,8 @@ def without_quiet_waits(
 ) -> list[dict[str, Any]]:
     """Returns the history entries that a record or a dead letter lists as ``attempts``.
 
-    Only a run lists its events there too.
+    For a run, these are all entries. For any other notification, events such as a wait for quiet
+    hours are left out.
     """
     return [each for each in history if channel == PERSON or each.get("outcome") != EVENT]
 

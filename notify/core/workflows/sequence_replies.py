@@ -1,6 +1,12 @@
-"""Decides which sequence a reply acknowledges or declines. Pure.
+"""Decides which sequence a person's reply, such as the SMS "YES", acknowledges or declines.
 
-In doubt it ends none: a reminder too many does less harm than an escalation that stops.
+A sequence is a series of timed steps, such as reminders or an escalation, that a reply can stop.
+Its plan lists the steps, and the words that acknowledge or decline it. One phone number may be in
+several sequences at once. A reply can name its sequence by a four-digit code, and otherwise answers
+the latest message to that number.
+
+If the reply is ambiguous, it ends no sequence: one reminder too many does less harm than an
+escalation that stops by mistake. Nothing here does I/O.
 """
 
 import re
@@ -17,7 +23,8 @@ from notify.core.workflows.sequences import PlannedStep, SequencePlan
 
 _LONGEST_TEXT: Final = 100
 _DOUBTFUL_FOR: Final = timedelta(days=1)
-_CODE: Final = re.compile(r"(?=(\d(?:\W?\d){3}))")  # a word may be a digit, so matches overlap
+# Four digits, perhaps with separators. The answer itself may be a digit, so matches must overlap.
+_CODE: Final = re.compile(r"(?=(\d(?:\W?\d){3}))")
 
 
 class SentMessage(NamedTuple):
@@ -41,13 +48,18 @@ class AnsweredStep(NamedTuple):
 
 
 def may_end_a_sequence(reply: ReplyText) -> bool:
-    """Whether a reply is worth the lookups."""
+    """A cheap first test: whether a reply is short, complete and no STOP, so it may be an
+    answer.
+    """
     is_short = 0 < len(reply.text or reply.button_payload or "") <= _LONGEST_TEXT
     return is_short and not reply.partial and reply.keyword != "stop"
 
 
 def coded_texts(reply: ReplyText) -> set[tuple[str, str]]:
-    """Returns each way to read the text, or a button's payload, as an answer and a code."""
+    """Returns each way to split the reply into an answer and a four-digit code, as (answer, code).
+
+    Both the reply's text and the payload of a tapped button are read.
+    """
     texts = (
         each for each in (reply.text, reply.button_payload or "") if len(each) <= _LONGEST_TEXT
     )
@@ -71,9 +83,10 @@ def answered_step(
 ) -> AnsweredStep | None:
     """Returns the step whose sequence the reply ends, if that is beyond doubt.
 
-    ``messages`` are those to the number before the reply, the latest first, except those that are
-    known to have another sender. ``is_complete`` is false if it has got too many to read them all.
-    ``plans`` are by id.
+    ``messages`` are those sent to the number before the reply, the latest first, except those that
+    are known to have come from another sender. ``is_complete`` is false if the number has received
+    too many messages to list them all. ``plans`` are by the sequence's id. ``is_secret`` identifies
+    messages such as login codes, which are skipped in the search for the latest message.
     """
     coded = coded_texts(reply)
     steps = {each.plan.id: each for each in reversed([*_steps(messages, plans)])}
@@ -108,7 +121,11 @@ def answered_step(
 
 
 def _as_answer(answered: AnsweredStep, readings: Collection[str]) -> AnsweredStep | None:
-    """Returns the step with what the readings of a reply mean, if that is exactly one thing."""
+    """Returns the step, marked as acknowledged or declined according to the readings of a reply.
+
+    Returns None if the readings mean neither or both. Only the person for whom the sequence was
+    started can decline it.
+    """
     plan = answered.plan
     acknowledges = any(is_answer(each, plan.reply) for each in readings)
     declines = any(is_answer(each, plan.decline) for each in readings)
@@ -120,8 +137,10 @@ def _as_answer(answered: AnsweredStep, readings: Collection[str]) -> AnsweredSte
 def _steps(
     messages: Sequence[SentMessage], plans: Mapping[str, SequencePlan]
 ) -> Iterator[AnsweredStep]:
-    """Yields the messages' steps. A message from before a plan's start is of an earlier use of its
-    id."""
+    """Yields the step that sent each message, for the messages that belong to one of the plans.
+
+    A message from before a plan's start belongs to an earlier sequence with the same id.
+    """
     for message in messages:
         if (plan := plans.get(message.sequence or "")) and message.at >= plan.started_at:
             ancestors = ancestor_ids(message.record.id, message.record.labels)
@@ -131,7 +150,10 @@ def _steps(
 
 
 def _only_open(named: Collection[AnsweredStep]) -> AnsweredStep | None:
-    """Among sequences with one code, the one whose message was sent after all others had ended."""
+    """Chooses among sequences that have the same code.
+
+    Returns the step that was sent last if all the other sequences had ended by then, or else None.
+    """
     latest = max(named, key=lambda each: each.sent_at)
     others = (each.plan for each in named if each != latest)
     return latest if all(_had_ended(each, latest.sent_at) for each in others) else None

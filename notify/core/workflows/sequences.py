@@ -1,8 +1,12 @@
-"""Sequences: workflows with times, which one request starts. Pure.
+"""The stored plan of a sequence: a series of timed steps, such as reminders, from one request.
 
-A sequence is expanded into ordinary runs when it is accepted. Its *plan* keeps their times, so that
-a repeated request computes none again, and how it has ended. The router reads only the steps' order
-from it, and sends a step without that if the plan is gone.
+When a sequence is accepted, each step becomes an ordinary scheduled run (one workflow sent to one
+person). The *plan* keeps the steps' times, so that a repeated request does not compute them again.
+It also records whether the sequence was ended early, by an acknowledgement or a cancellation. The
+*first person* is the one for whom the sequence was started; steps can also go to others.
+
+A worker needs the plan only to keep the steps in order. If the plan is gone, it sends a step
+without regard to that order.
 """
 
 import json
@@ -17,12 +21,12 @@ from notify.core.storage.stored_values import field_values, from_known_fields
 MAX_STEPS: Final = 20
 MAX_SPAN: Final = timedelta(days=400)
 MAX_SEQUENCE_LABELS: Final = 11
-"""With the labels that Notify adds, a step has as many as a run may."""
+"""The most labels in a request. With those that Notify adds, a step has as many as a run may."""
 DEFAULT_GRACE: Final = timedelta(days=7)
-"""How late the beat may fire a step that has no expiry."""
+"""How late the scheduler may still start a step that has no expiry."""
 ACKNOWLEDGE_URL: Final = "acknowledge_url"
 ACKNOWLEDGE_CODE: Final = "acknowledge_code"
-"""Intake fills these two variables for a workflow that declares them."""
+"""The names of two template variables, which Notify fills in for a workflow that declares them."""
 
 
 class SequenceState(StrEnum):
@@ -51,7 +55,9 @@ class AcknowledgedBy(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PlannedStep:
-    """A step with its instants. ``at`` has the offset of its recipient's zone."""
+    """One step of a plan, with its computed times. ``at`` has the offset of its recipient's
+    zone.
+    """
 
     name: str
     workflow: str
@@ -66,7 +72,9 @@ class PlannedStep:
     keeps_order: bool = False
     """Whether it waits for its recipient's earlier steps, unless it is urgent."""
     overdue: bool = False
-    """Whether it was too late for the step at the start, so that it was never stored."""
+    """Whether the step was already too late when the sequence began, so that it was never
+    scheduled.
+    """
 
     @property
     def recipient(self) -> tuple[str | None, str | None]:
@@ -84,11 +92,14 @@ class PlannedStep:
 class SequenceEnding:
     """An acknowledgement or a cancellation. A cancellation by a reply is a decline.
 
-    ``by`` names a key or a user, and never a recipient. For a link or a reply, ``step`` is the one
-    that was answered, which tells who did. ``while_cancelled`` marks an ending that came
-    while a cancellation of a label or the like covered the sequence. It stops the steps in case
-    that is lifted, but confirms nothing to anybody. ``reply`` is a hash by which a vendor's repeat
-    of the reply is recognized.
+    ``by`` names an API key or a console user, and never a recipient. ``how`` is the way in which
+    the ending came, such as a link or a reply. For these two, ``step`` is the step that was
+    answered, which shows who answered. ``reply`` is a hash by which a vendor's repeat of the reply
+    is recognized.
+
+    ``while_cancelled`` marks an ending that came while a broader cancellation, such as one by
+    label, covered the sequence. Such an ending keeps the steps stopped if that cancellation is
+    lifted, but is not confirmed to anybody.
     """
 
     at: datetime
@@ -118,9 +129,9 @@ class SequencePlan:
     """The hash of the first person's id."""
     steps: tuple[PlannedStep, ...]
     reply: tuple[str, ...] = ()
-    """The replies that acknowledge it, in ``keyword_form``."""
+    """The replies that acknowledge the sequence, normalized by ``keywords.keyword_form``."""
     decline: tuple[str, ...] = ()
-    """The replies with which the first person cancels it."""
+    """The replies with which the first person cancels the sequence."""
     tenant: str | None = None
     callback: str | None = None
     acknowledged: SequenceEnding | None = None
@@ -155,7 +166,7 @@ class SequencePlan:
         return []
 
     def stopped_by(self, step: PlannedStep) -> SequenceEnding | None:
-        """Returns the first of the plan's endings that covers a step."""
+        """Returns the acknowledgement if it stops this step, or else the cancellation, or None."""
         return (None if step.even_if_acknowledged else self.acknowledged) or self.cancelled
 
     def to_json(self) -> str:

@@ -9,9 +9,7 @@ from importlib import import_module
 
 
 def lazy_exports(package: str, homes: Mapping[str, str]) -> Callable[[str], object]:
-    """Returns a package's ``__getattr__``. ``homes`` maps each exported name to its module's
-    name.
-    """
+    """Returns a package's ``__getattr__``. ``homes`` maps each exported name to its module."""
 
     def find(name: str) -> object:
         if name not in homes:

@@ -18,9 +18,7 @@ class BackupTime:
         self._key = f"{prefix}:backed-up"
 
     def record_attempt(self) -> None:
-        """Stores the current time unless one is stored, so that even a first backup can be
-        overdue.
-        """
+        """Stores the current time if none is stored, so that a first backup can be overdue."""
         self._redis.execute(Command[Any]("SET", self._key, int(time.time()), "NX"))
 
     def record_success(self) -> None:

@@ -103,9 +103,7 @@ def emptying(digest_ids: Collection[str], stores: Stores) -> dict[str, Cancellat
 def not_cancelled(
     records: Sequence[NotificationRecord], stores: Stores
 ) -> list[NotificationRecord]:
-    """Returns the records that no cancellation covers, directly or through all items of a
-    digest.
-    """
+    """Returns the records that are not cancelled, either directly or with their whole digest."""
     digests = [digest_in_family(each.id, each.labels) for each in records]
     emptied = emptying({*filter(None, digests)}, stores)
     covering = covering_each([*map(_candidate, records)], stores)

@@ -2,7 +2,7 @@
 
 A category, such as "billing" or "newsletter", groups the notifications that a person can switch on
 or off together. Its settings say, for example, whether it is required, and so cannot be switched
-off. A caller calls ``refresh`` before it looks a category up.
+off. Edits of the file become visible when the process calls ``refresh``.
 """
 
 import logging

@@ -81,9 +81,7 @@ class InboxDeletions:
             self._replication.confirm(self._prefix, *commands)
 
     def cover(self, items: Sequence[tuple[str, str, datetime]]) -> list[bool]:
-        """Returns whether each item was deleted, given as (person's hash, id, time of
-        acceptance).
-        """
+        """Returns for each (person's hash, item's id, time of acceptance) whether it is deleted."""
         commands = [
             Command[list[str | None]](
                 "MGET", self._key(key, id), self._key(ANYBODY, id), read_only=True

@@ -11,9 +11,7 @@ from notify.stores.stores import Stores
 
 
 def check_redis(settings: Settings) -> None:
-    """Raises ``ConfigError`` if Redis could lose data, or ``LedgerUnavailable`` if it is not
-    ready.
-    """
+    """Raises ``ConfigError`` if Redis could lose data, or ``LedgerUnavailable`` if it is down."""
     with Stores(settings) as stores:
         if problems := stores.ledger.check():
             if waits_for_servers():

@@ -47,9 +47,7 @@ class Sessions:
             self._client.delete(self._sessions + session)
 
     def count_guess(self, user: str, seconds: int) -> int:
-        """Counts a login attempt, and returns the count, which resets ``seconds`` after the
-        first.
-        """
+        """Counts a login attempt and returns the count, which ends ``seconds`` after the first."""
         key = self._guesses + user
         with translated(self._client), self._client.pipeline() as transaction:
             transaction.set(key, 0, ex=seconds, nx=True)

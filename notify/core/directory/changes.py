@@ -88,8 +88,7 @@ class SubjectState:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ErasureNote:
-    """The record of one erasure: the hashes that were erased, and data for the archive's audit
-    list.
+    """The record of one erasure: the erased hashes, and data for the archive's audit list.
 
     ``keys`` are the erased hashes, and ``people`` the hashes of the erased people's ids.
     """

@@ -1,6 +1,12 @@
 """Classifies a message as required, urgent or marketing, and decides whether an opt-out stops it.
 
-Pure. ``classify`` reads the message, and ``is_stopped`` needs only the result.
+A suppression blocks messages to one address. With the scope "all", as after a bounce, it stops
+every message. With the scope "optional", as after an unsubscribe, it lets urgent and required
+messages through, such as a password reset. An opt-out of marketing also spares the categories that
+are configured as not marketing. A category groups the messages that a person can switch off
+together.
+
+``classify`` reads the message once, and ``is_stopped`` needs only the result. Neither does I/O.
 """
 
 from collections.abc import Collection, Mapping
@@ -20,7 +26,7 @@ class MessageClass(NamedTuple):
     urgent: bool = False
     required: bool = False
     marketing: bool | None = None
-    """The ``marketing`` of its category, or None unless it has an optional category."""
+    """The category's setting ``marketing``; None without a category, or with a required one."""
 
 
 class CategorySettings(Protocol):
@@ -42,7 +48,7 @@ def classify(
 ) -> MessageClass:
     """Returns a message's class. A mass mailing is not urgent, whatever its priority is.
 
-    This parses the headers of a finished email if that is urgent, or labelled as required.
+    For a ready-made MIME email that is urgent or labelled as required, this parses the headers.
     """
     urgent = message.is_urgent and not is_finished_mass_mailing(message)
     if not message.labels:

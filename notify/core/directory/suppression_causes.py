@@ -103,8 +103,7 @@ class SuppressionCause:
     """
 
     def concerns(self, tenant: str | None) -> bool:
-        """Whether the cause applies to a message of this tenant; None is a message without a
-        tenant.
+        """Whether the cause applies to a message of this tenant, or with None, of no tenant.
 
         The Lua function ``is_suppressed`` in ``stores.limits`` repeats this rule for messages
         without a tenant.
@@ -302,9 +301,7 @@ def without_causes(
 
 
 def with_impersonal_reasons(channel: str, fields: dict[str, str]) -> dict[str, str]:
-    """Returns the hash with addresses and numbers removed from its reasons, which imports can
-    have.
-    """
+    """Returns the hash without the addresses and numbers that imported reasons may quote."""
     causes = read_causes(channel, fields)
     cleaned = [replace(each, reason=impersonal(each.reason)) for each in causes]
     if cleaned == causes:

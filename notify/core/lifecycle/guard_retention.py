@@ -112,9 +112,7 @@ def outlived(
     retentions: Retentions,
     history: Sequence[Mapping[str, Any]] = (),
 ) -> Iterator[Guard]:
-    """Yields each ``Guard`` that a notification depends on and is older than. Any one expires
-    it.
-    """
+    """Yields each ``Guard`` that a notification needs and has outlived. Any one expires it."""
     notification = envelope.notification
     match kind := envelope.kind:
         case Kind.RUN:
@@ -132,9 +130,7 @@ def outlived(
 
 
 def due_time(notification: Notification) -> datetime:
-    """Returns when a notification was first due to be queued. Sending it again does not move
-    that.
-    """
+    """Returns when a notification was first due. Sending it again does not move that time."""
     if notification.via:
         return notification.origin.due
     planned = read_time(notification.labels.get("planned"))

@@ -37,8 +37,7 @@ def generation_of(
     generations: Collection[NotificationRecord],
     sharing: Collection[str] = (),
 ) -> NotificationRecord | None:
-    """Returns the record of the generation that a receipt is about; None if none has an outcome
-    yet.
+    """Returns the record of a receipt's generation, or None if that has no outcome yet.
 
     A receipt counts only for a notification that was offered to its provider, or to a provider
     ``sharing`` the same vendor account. A receipt from a tenant's account counts only for that
@@ -73,9 +72,7 @@ def generation_of(
 def _may_deny_second_try(
     receipt: DeliveryReceipt, first: NotificationRecord, sharing: Collection[str]
 ) -> bool:
-    """Whether an "undelivered" receipt may be about a second try whose record has not arrived
-    yet.
-    """
+    """Whether an "undelivered" receipt may be about a second try that has no record yet."""
     if receipt.state is not ReceiptState.UNDELIVERED or receipt.unwanted or receipt.generation:
         return False
     names_first = bool(receipt.provider_id) and receipt.provider_id == first.provider_id
@@ -198,8 +195,9 @@ def apply_receipt(receipt: DeliveryReceipt, record: NotificationRecord) -> Appli
 
 
 def awaiting_run(record: NotificationRecord) -> str | None:
-    """Returns the id of the workflow run that waits for this message's final receipt, once it
-    came.
+    """Returns the id of the workflow's run that waits for this message's final receipt.
+
+    Returns None if no run waits for it, or if that receipt has not arrived.
     """
     settled = record.state in (State.DELIVERED, State.UNDELIVERED) and not awaits_second_try(record)
     awaited = settled and InternalLabels(record.labels).until == "delivered"

@@ -10,7 +10,5 @@ _KEY: Final = re.compile(r"(_(?i:(?<=otify_)(?:live|test))_[0-9A-Za-z]{8}_)[0-9A
 
 
 def without_api_keys(text: str) -> str:
-    """Replaces the secret part of each API key in a text with ***, and keeps the key's public
-    id.
-    """
+    """Replaces the secret part of each API key in a text with ***. The key's public id stays."""
     return _KEY.sub(r"\1***", text) if _KEY.search(text) else text

@@ -1,5 +1,4 @@
-"""The value types of workflows, which say on which channels a person is notified, and in what
-order.
+"""The value types of workflows, which say by which channels, in turn, a person is notified.
 
 ``runs`` defines a run: one workflow sent to one person. A run has a ``history`` of events and one
 of the ``results``, and its messages carry ``conditions``. ``broadcasts`` start runs for many

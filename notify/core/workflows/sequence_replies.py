@@ -48,9 +48,7 @@ class AnsweredStep(NamedTuple):
 
 
 def may_end_a_sequence(reply: ReplyText) -> bool:
-    """A cheap first test: whether a reply is short, complete and no STOP, so it may be an
-    answer.
-    """
+    """Whether a reply could be an answer: it is short, complete and no STOP. A cheap test."""
     is_short = 0 < len(reply.text or reply.button_payload or "") <= _LONGEST_TEXT
     return is_short and not reply.partial and reply.keyword != "stop"
 

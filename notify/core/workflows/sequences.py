@@ -55,9 +55,7 @@ class AcknowledgedBy(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PlannedStep:
-    """One step of a plan, with its computed times. ``at`` has the offset of its recipient's
-    zone.
-    """
+    """One step of a plan, with its times. ``at`` has the offset of its recipient's zone."""
 
     name: str
     workflow: str

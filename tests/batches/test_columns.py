@@ -14,6 +14,8 @@ from notify.templates import Templates
 from tests.support.intake.bills import PHONE, configure
 from tests.support.intake.table_files import xlsx
 
+pytestmark = pytest.mark.essential
+
 BILL = {"channel": "sms", "template": "bill"}
 TWO_WAYS = "can be read in two ways"
 

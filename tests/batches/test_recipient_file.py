@@ -22,6 +22,8 @@ from notify.templates import Templates
 from tests.support.configs import EMAIL, WEBHOOK, load
 from tests.support.intake import folders
 
+pytestmark = pytest.mark.essential
+
 HEAD = "channel,recipient,body\n"
 TEXT = 'sms,+491701234567,"Grüße, 您好"\n'
 Opening = Callable[..., RecipientFile]

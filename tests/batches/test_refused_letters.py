@@ -3,6 +3,8 @@
 from contextlib import closing
 from datetime import UTC, datetime
 
+import pytest
+
 from notify import Notification
 from notify.batches.replay_rules import ReplayRequest, read_letter
 from notify.core import deadletter
@@ -11,6 +13,8 @@ from notify.stores.archive import DeadLetterStore
 from notify.stores.broker.topology import direct_to_queue
 from tests.support.configs import load
 from tests.support.deployment import new_archive
+
+pytestmark = pytest.mark.essential
 
 SMS = Notification(id="a", channel="sms", recipient="+491701234567", body="Hello")
 

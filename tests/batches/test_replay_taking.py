@@ -14,6 +14,8 @@ from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from notify.stores.archive.letters.dismissing import count_in_replays, dismiss
 from tests.support.archive.dead_letters import NOW, dead
 
+pytestmark = pytest.mark.essential
+
 
 @pytest.fixture
 def batches(archive_url: str) -> Iterator[BatchStore]:

@@ -13,6 +13,8 @@ from notify.batches.replay_rules import ReplayRequest
 from notify.batches.store import BatchStore, StoredRow
 from notify.stores.archive import DeadLetterFilter
 
+pytestmark = pytest.mark.essential
+
 
 @pytest.fixture
 def batches(archive_url: str) -> Iterator[BatchStore]:

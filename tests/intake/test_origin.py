@@ -13,6 +13,8 @@ from notify.maintenance.exporter.heartbeat import heartbeat
 from notify.schedules.schedule import batch_name, occurrence_id
 from tests.support.deployment import sms
 
+pytestmark = pytest.mark.essential
+
 NOW = datetime(2026, 5, 1, 12, 30, tzinfo=UTC)
 ODD = NOW.replace(microsecond=5)
 OWN = [

@@ -12,6 +12,8 @@ from notify.intake.permissions import authorize
 from notify.schedules.applications import authorize_stored, read_requested
 from tests.support.configs import EMAIL, load
 
+pytestmark = pytest.mark.essential
+
 OWN, NAMED = "notify@example.com", "Shop <notify@example.com>"
 PROVIDERS = f"""{EMAIL}
 [[providers]]

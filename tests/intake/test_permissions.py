@@ -16,6 +16,8 @@ from notify.errors import NotAllowed
 from notify.intake import SendRequest
 from notify.intake.permissions import authorize, authorize_tenant, id_from_text
 
+pytestmark = pytest.mark.essential
+
 SETTINGS = Settings()
 SMS = {"channel": "sms", "recipient": "+49 170 1234567", "template": "code"}
 RUN = {"channel": "person", "recipient": "ada"}

@@ -14,6 +14,8 @@ from notify.errors import InvalidInput, InvalidNotification
 from notify.intake import SendRequest, build
 from tests.support.configs import SHIPPED
 
+pytestmark = pytest.mark.essential
+
 PHONE = "+491701234567"
 TEMPLATES = Templates(SHIPPED / "templates")
 HEAD = "channel,recipient,template,var.code,var.minutes\n"

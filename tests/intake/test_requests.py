@@ -14,6 +14,8 @@ from notify.errors import NotAllowed
 from notify.intake import SendRequest, build
 from notify.intake.permissions import authorize
 
+pytestmark = pytest.mark.essential
+
 TEMPLATES = Templates(Path(__file__).parents[2] / "config/templates")
 PHONE = "+491701234567"
 CODE = SendRequest(id="7", channel="sms", recipient=PHONE, template="code", variables={"code": "1"})

@@ -16,6 +16,8 @@ from tests.support.providers.contracts import contract, localised, serving
 from tests.support.providers.smtp_refusals import AUTH, CONNECT, DOT, MAIL, RCPT
 from tests.support.providers.values import ADDRESS, failure, mail
 
+pytestmark = pytest.mark.essential
+
 PINNED = tomllib.loads(Path(__file__).with_name("faults.toml").read_text())
 OUTAGE, MESSAGE, ACCOUNT = FaultScope.OUTAGE, FaultScope.MESSAGE, FaultScope.ACCOUNT
 CHOSEN = "news@client.example"

@@ -28,6 +28,8 @@ from tests.support.providers.values import (
     sms_settings,
 )
 
+pytestmark = pytest.mark.essential
+
 PATH_SECRET = "webhook-path-16180"
 PRIVATE = [ADDRESS, "ada", "lovelace", PHONE, PHONE[1:], "314159", SECRET_TEXT, TOKEN, PATH_SECRET]
 ECHO = f"{ADDRESS} {PHONE} {SECRET_TEXT} {TOKEN}"

@@ -15,6 +15,8 @@ from tests.providers.python_providers import Pigeon
 from tests.support.configs import SMS, load, problems
 from tests.support.providers.values import failure, sms
 
+pytestmark = pytest.mark.essential
+
 HERE = "tests.providers.python_providers"
 TEXTS = "channels/sms.toml"
 PLACE = "channels/sms.toml: providers.0"

@@ -26,7 +26,7 @@ from notify.stores.ledger import Cancellation
 from tests.support.intake.schedule_rig import HOUR, rig
 
 __all__ = ["rig"]
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 API = {"origin": "api", "priority": "bulk"}
 DAY = 24 * HOUR

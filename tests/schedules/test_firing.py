@@ -15,10 +15,9 @@ from tests.support.intake.schedule_rig import HOUR, PHONE, Rig, id_of, rig
 __all__ = ["rig"]
 
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
-@pytest.mark.essential
 def test_it_is_fired_once_and_remembers(rig: Rig) -> None:
     planned = rig.put("standup")
     assert rig.tick() == [id_of("standup", planned)]

@@ -13,7 +13,7 @@ from notify.stores.broker import Publisher, PublishResult
 from tests.support.intake.schedule_rig import HOUR, PHONE, id_of, rig
 
 __all__ = ["rig"]
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 DAY = 24 * HOUR
 NOTE = {"template": "note", "body": None}
@@ -36,7 +36,6 @@ def recorded(rig):
 
 
 @pytest.mark.promise
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("days", "others"),
     [

@@ -18,7 +18,7 @@ from tests.support.intake.zone_rules import ZONE, install_rules
 
 __all__ = ["install_rules", "rig"]
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 DAY = 24 * HOUR
 
 

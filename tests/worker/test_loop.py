@@ -12,6 +12,8 @@ from notify.runtime.loop import Batcher, Flag, Lock, Wakeup, caller_id, in_threa
 from notify.runtime.telemetry.logs import event, set_up_logging
 from tests.support.looping import results, start
 
+pytestmark = pytest.mark.essential
+
 
 def test_a_blocking_call_holds_up_no_other_greenlet_and_no_other_call(loop):
     release = threading.Event()

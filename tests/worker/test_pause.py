@@ -12,6 +12,8 @@ from notify.delivery.health import Consuming
 from notify.worker.pause import QueuePause
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.essential
+
 QUEUE = "notify.sms.normal"
 
 

@@ -10,6 +10,8 @@ from notify.errors import BrokerBlocked, BrokerUnavailable, NotifyError, Unconfi
 from notify.runtime.telemetry.jobs import Jobs
 from notify.worker.watchdog import Liveness, Watchdog, fault
 
+pytestmark = pytest.mark.essential
+
 
 @pytest.mark.parametrize(
     ("liveness", "reason"),

@@ -15,6 +15,8 @@ from tests.delivery.accounts.site import (
 )
 from tests.delivery.accounts.vendors import SILENCE
 
+pytestmark = pytest.mark.essential
+
 ONE, TWO = number_of("c1"), number_of("c2")
 BACKUP = provider("backup", OWN)
 OUTAGE = 503, {}

@@ -25,6 +25,8 @@ from tests.delivery.accounts.site import (
     provider,
 )
 
+pytestmark = pytest.mark.essential
+
 GOOD = {"account": "ACone", "sender": "+15005550101"}
 TOKEN = {"auth_token": "hunter2hunter2"}
 

@@ -18,7 +18,7 @@ from notify.worker.queue import WorkQueue
 from tests.delivery.isolation.site import Gateway, provider
 from tests.support.deployment import sms
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 DOWN = LedgerUnavailable("Redis is down")
 

@@ -11,7 +11,7 @@ from notify.stores.directory.stop_replies import covers_own_message
 from tests.delivery.isolation.site import CLOSED_PORT, NEWS, provider
 from tests.support.deployment import sms
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 FOR_NEWS = 'categories = ["news"]'
 

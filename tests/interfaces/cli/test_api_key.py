@@ -15,6 +15,8 @@ from notify.config.api_keys import find_key
 from notify.operations.api_keys import create_key
 from tests.support.cli.running import Ran
 
+pytestmark = pytest.mark.essential
+
 CREATE = "api-key", "create", "shop"
 
 

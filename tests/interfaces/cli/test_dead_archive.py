@@ -17,6 +17,8 @@ from tests.support.archive.dead_letters import ATTEMPT, dead, raw, replayed, sms
 from tests.support.archive.postgres import PASSWORD, QUOTED, PostgresServer
 from tests.support.cli.running import Ran
 
+pytestmark = pytest.mark.essential
+
 PHONE = "+4915112345678"
 SECRET = "Code 271828"
 Shell = Callable[..., Ran]

@@ -9,7 +9,7 @@ from notify.stores.directory.suppressions import SuppressionList
 from tests.support.cli.running import Ran
 from tests.support.directory.suppression_values import DOWN, hook
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 PHONE = "+491701234567"
 HOOK = "https://example.com/hook/token-271828"

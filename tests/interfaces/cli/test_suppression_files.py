@@ -10,7 +10,7 @@ from notify.operations.suppressions.importing import ImportedSuppression, import
 from tests.support.intake.bills import PHONE, configure
 from tests.support.intake.table_files import xlsx
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 @pytest.fixture

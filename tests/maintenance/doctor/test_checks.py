@@ -22,6 +22,8 @@ from notify.maintenance.doctor.checks import (
 from notify.stores.broker import topology
 from notify.stores.limits import ProviderState
 
+pytestmark = pytest.mark.essential
+
 NODE = {
     "name": "rabbit@one",
     "running": True,

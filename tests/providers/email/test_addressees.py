@@ -15,6 +15,8 @@ from notify.stores.archive.erasing_copies import copy_keys, letter_without_copy
 from tests.support.archive.dead_letters import NOW
 from tests.support.providers.finished_emails import finished
 
+pytestmark = pytest.mark.essential
+
 KEYS = [hash_recipient("email", "mary@bücher.example")]
 MARY = "mary@xn--bcher-kva.example"
 

@@ -16,6 +16,8 @@ from tests.support.providers.mail_peers import mail_server
 from tests.support.providers.peers import Peer
 from tests.support.providers.values import TEXTS, failure, kind, mail, mail_settings, written
 
+pytestmark = pytest.mark.essential
+
 
 def offering(*capabilities: str) -> dict[str, Any]:
     lines = ["peer", *capabilities]

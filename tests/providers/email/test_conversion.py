@@ -34,6 +34,8 @@ from tests.support.providers.finished_emails import (
 )
 from tests.support.providers.vendor_api import PDF, PNG
 
+pytestmark = pytest.mark.essential
+
 POSTMARK = RequestComposer(settings_of("postmark-api", contract("postmark-api")))
 
 

@@ -23,6 +23,8 @@ from tests.support.providers.mail_peers import mail_server, say_nothing
 from tests.support.providers.peers import Peer, blackhole
 from tests.support.providers.values import ADDRESS, TEXTS, failure, kind, mail, mail_settings
 
+pytestmark = pytest.mark.essential
+
 
 @pytest.mark.parametrize("text", TEXTS)
 def test_mail_arrives_as_it_is(mails: Provider, sandbox: Sandbox, text: str) -> None:

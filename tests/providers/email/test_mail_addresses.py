@@ -15,6 +15,8 @@ from tests.support.providers.mail_peers import mail_server
 from tests.support.providers.peers import Peer, blackhole
 from tests.support.providers.values import failure, kind, mail, mail_settings
 
+pytestmark = pytest.mark.essential
+
 STREAM = socket.AF_INET, socket.SOCK_STREAM, 0, ""
 
 

@@ -19,6 +19,8 @@ from notify.providers.redaction import excerpt, private_to
 from notify.testing.sandbox import Sandbox
 from tests.support.providers.values import TEXTS, failure, kind, mail, mail_settings, written
 
+pytestmark = pytest.mark.essential
+
 PIXEL = b"\x89PNG\r\n\x1a\n" + bytes(range(256))
 
 

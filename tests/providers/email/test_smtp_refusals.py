@@ -14,6 +14,8 @@ from notify.providers.email.smtp_replies import SmtpStage, own_words, refusal
 from tests.support.providers.smtp_refusals import BAD_MAIL, DENIED, DOT, RCPT, REPLIES, Meaning
 from tests.support.providers.values import ADDRESS
 
+pytestmark = pytest.mark.essential
+
 
 def judged(stage: SmtpStage, reply: str, **quotable: str) -> Meaning:
     code, _, text = reply.partition(" ")

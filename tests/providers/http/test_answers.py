@@ -19,6 +19,8 @@ from notify.providers.http.answers import classify, read_body
 from notify.providers.http.client import Response, to_utf8
 from tests.support.providers.values import kind
 
+pytestmark = pytest.mark.essential
+
 NOW = datetime(2026, 5, 1, 12, tzinfo=UTC)
 TEMPORARY = {
     401: Reason.PROVIDER_DENIED,

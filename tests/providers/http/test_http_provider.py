@@ -31,6 +31,8 @@ from tests.support.providers.values import (
     sms_settings,
 )
 
+pytestmark = pytest.mark.essential
+
 KEY = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 NEW = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"
 

@@ -25,6 +25,8 @@ from notify.providers.signatures import (
 )
 from notify.providers.webhooks.standard_webhooks import rejection_reason
 
+pytestmark = pytest.mark.essential
+
 ROBOT = Request(url="https://robot.example/send?access_token=x", body=b"{}")
 
 

@@ -11,6 +11,8 @@ from tests.providers.http.tls_servers import MAKERS, Maker, serving
 from tests.support.providers.peers import Peer, make_certificate, server_side
 from tests.support.providers.values import failure, kind
 
+pytestmark = pytest.mark.essential
+
 
 def _verification(code: int) -> ssl.SSLCertVerificationError:
     error = ssl.SSLCertVerificationError(1, "certificate verify failed")

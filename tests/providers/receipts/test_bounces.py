@@ -23,6 +23,8 @@ from tests.support.providers.bounces import (
 from tests.support.providers.receipt_examples import NOW, provider_named, settings
 from tests.support.providers.smtp_refusals import REPLIES
 
+pytestmark = pytest.mark.essential
+
 __all__ = ["original", "settings"]
 
 

@@ -39,6 +39,8 @@ from tests.support.providers.receipt_examples import (
 )
 from tests.support.providers.values import sms, sms_settings
 
+pytestmark = pytest.mark.essential
+
 __all__ = ["settings"]
 
 

@@ -28,6 +28,8 @@ from tests.support.archive.dead_letters import NOW, sms
 from tests.support.archive.records import sent
 from tests.support.providers.receipt_values import receipt
 
+pytestmark = pytest.mark.essential
+
 SHOP = '[shop]\nurl = "http://10.0.0.7:8000/hook"\nsecret_file = "key"\n'
 
 

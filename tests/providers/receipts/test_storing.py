@@ -26,6 +26,8 @@ from tests.support.archive.dead_letters import NOW
 from tests.support.archive.records import ADA, DAY, sent
 from tests.support.providers.receipt_values import receipt, unknown
 
+pytestmark = pytest.mark.essential
+
 __all__ = ["records"]
 
 
@@ -38,7 +40,6 @@ def states(records: RecordStore, id: str = "n-1") -> list[str]:
     return [each.state for each in records.get(id)]
 
 
-@pytest.mark.essential
 def test_early_late_and_doubled_receipts_end_alike(records: RecordStore) -> None:
     for number, order in enumerate(permutations(range(3))):
         id = f"n-{number}"

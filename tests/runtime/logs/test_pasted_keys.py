@@ -12,6 +12,8 @@ from notify.runtime.telemetry.spans import OpenSpan
 from tests.support.cli.running import offline as offline
 from tests.support.configs import write
 
+pytestmark = pytest.mark.essential
+
 
 @pytest.fixture
 def key(tmp_path):

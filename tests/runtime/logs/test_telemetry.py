@@ -29,6 +29,8 @@ from notify.runtime.telemetry.logs import (
 )
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.essential
+
 log = logging.getLogger("notify.test")
 SECRET = "Ihr Code lautet 314159"
 

@@ -50,6 +50,8 @@ from notify.stores.ledger import LedgerHealth
 from tests.support.monitoring.counting import Broker, shown
 from tests.support.monitoring.scrapes import Sample, value
 
+pytestmark = pytest.mark.essential
+
 NOW = datetime(2027, 1, 1, 12, 0, tzinfo=UTC)
 
 

@@ -15,6 +15,8 @@ from tests.support.archive.dead_letters import NOW, sms
 from tests.support.archive.records import sent
 from tests.support.providers.receipt_values import receipt
 
+pytestmark = pytest.mark.essential
+
 
 def letters(priority, moved):
     """Yields a dead letter from a worker, and one from RabbitMQ."""

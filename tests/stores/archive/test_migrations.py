@@ -19,6 +19,8 @@ from tests.support.archive.dead_letters import NOW, dead, raw
 from tests.support.archive.older_schemas import rebuild_as
 from tests.support.archive.schema import describe
 
+pytestmark = pytest.mark.essential
+
 SOURCES = sorted(Path(migrations.__file__).parent.rglob("*.py"))
 
 
@@ -52,7 +54,7 @@ def test_a_migration_imports_nothing_that_follows_the_live_schema(source):
         elif isinstance(node, ast.ImportFrom):
             imported |= {f"{node.module}.{alias.name}" for alias in node.names}
     # A record's recipient is masked in the same way, whenever the record is written.
-    allowed = re.compile(r"notify\.(archive\.migrations\..*|errors\..*|.*\.mask)")
+    allowed = re.compile(r"notify\.(stores\.archive\.migrations\..*|errors\..*|.*\.mask)")
     ours = {name for name in imported if name.startswith("notify")}
     assert {name for name in ours if not allowed.fullmatch(name)} == set()
 

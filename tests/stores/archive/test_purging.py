@@ -13,6 +13,8 @@ from notify.stores.archive import DeadLetterFilter, DeadLetterStore, Purge
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import NOW, dead, replayed
 
+pytestmark = pytest.mark.essential
+
 DAY = timedelta(days=1)
 
 

@@ -28,6 +28,8 @@ from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw
 from tests.support.archive.older_schemas import rebuild_as
 from tests.support.archive.records import ADA, BOB, DAY, SECOND, sent
 
+pytestmark = pytest.mark.essential
+
 
 def found(records: RecordStore, **wanted: Any) -> list[tuple[str, str]]:
     return [(each.id, each.state) for each in records.find(RecordFilter(**wanted)).records]

@@ -19,6 +19,8 @@ from notify.stores.archive.records.broadcast_results import (
 from notify.stores.archive.records.descendants import open_concerns
 from notify.stores.archive.records.writing import delete_records
 
+pytestmark = pytest.mark.essential
+
 NOW, DAY = datetime.now(UTC), 86400
 OF_NEWS = {"notify.broadcast": "news"}
 

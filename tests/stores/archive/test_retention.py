@@ -23,6 +23,8 @@ from tests.support.archive.dead_letters import dead
 from tests.support.archive.records import sent
 from tests.support.configs import EMAIL, write
 
+pytestmark = pytest.mark.essential
+
 NOW = datetime.now(UTC)
 DAY = timedelta(days=1)
 

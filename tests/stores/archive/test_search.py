@@ -10,6 +10,8 @@ from notify.errors import NotFound
 from notify.stores.archive import DeadLetterFilter, DeadLetterStore
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw, sms
 
+pytestmark = pytest.mark.essential
+
 
 def letter(id: str, hours: int = 0, **changes: Any) -> Any:
     return dead(id, **{"dead_at": NOW + timedelta(hours=hours)} | changes)

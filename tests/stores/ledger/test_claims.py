@@ -32,7 +32,7 @@ from tests.support.redis.ledger_driver import (
     LedgerDriver,
 )
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 def ours(generation: int, attempt: int) -> Claimed:

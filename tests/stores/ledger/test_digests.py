@@ -12,7 +12,7 @@ from notify.stores.directory.people import PersonStore
 from notify.stores.ledger.digests import DigestStore
 from notify.stores.redis.connection import SharedRedis
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 START = datetime.now(UTC) - timedelta(minutes=1)
 DAY = 86400

@@ -17,7 +17,7 @@ from tests.support.redis.ledger_driver import (
     attempt_record,
 )
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 STATES = ("sent", "waiting", "dead", "unknown")
 
 

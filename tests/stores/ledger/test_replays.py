@@ -5,7 +5,7 @@ import pytest
 from notify.stores.ledger import Claimed, Duplicate, Stale
 from tests.support.redis.ledger_driver import ID, RETENTION, LedgerDriver
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from notify.stores.ledger.stream import RecordStream
 from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.ledger_driver import ID, LedgerDriver
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 @pytest.fixture

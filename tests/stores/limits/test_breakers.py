@@ -12,7 +12,7 @@ from notify.stores.limits import Limits, ProviderRef, ProviderState, Sample
 from notify.stores.redis.connection import SharedRedis
 from tests.stores.limits.driver import SMS, START, Clock, LimitsDriver
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 SETTINGS = BreakerSettings(window=30.0, minimum=10, error_rate=0.5, open_for=10.0, longest=25.0)
 # A step: the seconds before it, who reports what, and what the breaker is then.

@@ -8,7 +8,7 @@ from notify.config.zone_rules import load_zone
 from notify.stores.limits import Denied, Limits
 from tests.stores.limits.driver import LimitsDriver, limited
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 def test_normal_ones_leave_the_share_of_the_urgent_ones_free(driver: LimitsDriver) -> None:

@@ -8,7 +8,7 @@ from notify.config import LimitSettings
 from notify.stores.limits import Denied, Granted
 from tests.stores.limits.driver import START, LimitsDriver, limited
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 def slots(driver: LimitsDriver, *, urgent: bool = False, cost: float = 1) -> list[float]:

@@ -11,6 +11,8 @@ from notify.stores.broker import topology
 from notify.stores.broker.celery_app import make_app
 from notify.stores.broker.topology import Binding, Exchange, Queue
 
+pytestmark = pytest.mark.essential
+
 PAIRS = [("sms", "urgent"), ("sms", "normal")]
 ALL_PAIRS = [(channel, priority) for channel in CHANNELS for priority in PRIORITIES]
 WORK = {

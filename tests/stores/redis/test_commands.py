@@ -14,7 +14,7 @@ from notify.stores.redis.connection import Command, Script, SharedRedis
 from tests.support.redis.ledger_driver import DEAD, ID, RETENTION, LedgerDriver, attempt_record
 from tests.support.redis.relay import Relay
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 DOUBLE = Script("redis.call('INCR', KEYS[1]) return ARGV[1] * 2")
 READ = Script("return redis.call('GET', KEYS[1])")

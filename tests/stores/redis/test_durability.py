@@ -10,7 +10,7 @@ from notify.stores.redis import durability
 from notify.stores.redis.connection import SharedRedis
 from tests.support.redis.replicas import server
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 @pytest.fixture

@@ -14,6 +14,8 @@ from notify.stores.archive.copying import copy_archive
 from notify.stores.archive.inbox import InboxStore
 from tests.support.archive.inbox_items import NOW, ids, new_item
 
+pytestmark = pytest.mark.essential
+
 ADA, BO = person_key("ada"), person_key("bo")
 
 

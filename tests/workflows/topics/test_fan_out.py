@@ -23,7 +23,7 @@ from notify.workflows.children import Continuing
 from notify.workflows.fan_out import PAGE, FanOut
 from tests.workflows.topics.broadcasts import run_of
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 class Walk:

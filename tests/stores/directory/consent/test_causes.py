@@ -23,7 +23,7 @@ from tests.stores.directory.consent.events import (
 from tests.stores.directory.consent.site import Site
 from tests.support.deployment import new_archive
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 NOW = datetime.now(UTC)
 LATER = NOW + timedelta(hours=1)

@@ -5,6 +5,8 @@ import pytest
 from notify.config.settings import SuppressionSettings
 from notify.core.directory.keywords import find_keyword
 
+pytestmark = pytest.mark.essential
+
 REPLIES = {
     "STOP": [
         *("Please stop", "Stop. Thanks", "STOP STOP", "Stop texting me", "Please stop texting me"),

@@ -16,7 +16,7 @@ from notify.stores.directory.people import PersonUpdate
 from tests.support.archive.databases import postgresql_in_release
 from tests.support.archive.dead_letters import record_sent, sms
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 PAIRS = [
     ("+525512345678", "+5215512345678"),

@@ -23,7 +23,7 @@ from notify.stores.directory.suppressions import SuppressionList
 from notify.stores.losses.sync import ChangeSync
 from notify.stores.redis.connection import SharedRedis
 
-pytestmark = [pytest.mark.redis]
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 ADA, NUMBER = "ada@example.com", "+491701234567"
 NOW = datetime.now(UTC)

@@ -16,7 +16,7 @@ from tests.support.cli.running import offline, stored
 
 __all__ = ["offline", "stored"]
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 NOW = datetime.now(UTC)
 TENANTS = ("a", "b", None)

@@ -10,7 +10,7 @@ from notify.core.outcomes import PermanentFailure, Reason
 from notify.errors import NotFound
 from tests.stores.directory.people.values import EMAIL, NUMBER, PHONE, TABLET
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 def test_put_normalises_and_replaces_the_fields_but_keeps_preferences_and_devices(people):

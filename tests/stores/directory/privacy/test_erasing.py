@@ -30,7 +30,7 @@ from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw, sms
 from tests.support.archive.postgres import PostgresServer
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 OTHER = "+4917099999999"
 PATHS = ("hook/2", "hook?x=1", "Hook", "hook.json", "hooks")

@@ -6,6 +6,8 @@ from notify.errors import InvalidInput
 from notify.formats.recipients import hash_recipient
 from notify.operations.privacy.subject import parse_person
 
+pytestmark = pytest.mark.essential
+
 NUMBER = "+4915112345678"
 ADDRESS = "ada.lovelace@example.com"
 HOOK = "https://example.com/hooks/7"

@@ -11,7 +11,7 @@ from notify.stores.directory.suppressions import Suppression, SuppressionList
 from notify.stores.redis.connection import SharedRedis
 from tests.support.directory.suppression_values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.essential]
 
 
 def add(suppressions: SuppressionList, recipient: str = PHONE, channel: str = "sms") -> None:

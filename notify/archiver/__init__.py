@@ -15,9 +15,9 @@ its jobs, which run in threads. These are the main ones:
   reminders that they answer.
 - ``retention`` purges old data.
 
-A site's Redis belongs to exactly one archive, and no job starts in an archiver that has another.
-``ownership`` decides that, and ``standing`` acts on it. ``wrong_archive`` stops a command in the
-same case.
+A site's Redis belongs to exactly one archive, so an archiver that is configured with a different
+database starts no job. ``ownership`` decides that, and ``standing`` acts on it. ``wrong_archive``
+stops a command in the same case.
 
 The SQL that these jobs run is in ``archive``.
 """

@@ -2,8 +2,8 @@
 
 The archiver process runs many background jobs in threads. One shared poll, four times a second,
 saves each job from querying the stores itself. A poll is one round trip to Redis, and at most one
-SQL query. It reads states, not events, so no wake-up can be lost, and the work of another process
-is noticed too.
+SQL query. It checks what is pending instead of listening for events, so no wake-up can be lost, and
+work that another process has left is noticed too.
 """
 
 import math
@@ -41,7 +41,7 @@ class Poll:
     checked_letter: int
     may_have_records: bool
     may_be_behind: bool
-    """Whether Redis may lack results that the archive has."""
+    """Whether Redis may have lost results that the archive has. Always true on a cluster."""
 
 
 def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:

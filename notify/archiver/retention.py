@@ -6,7 +6,7 @@ not be delivered) by age and number. In-app inbox items are purged by age too, i
 
 The archiver process does this hourly in a background thread, which pauses between transactions so
 that other writers get their turn. Several archivers may purge at once: each deletes what it still
-finds, and ``archive.writers`` of them divide the records among themselves.
+finds. The setting ``archive.writers`` says how many can delete records in parallel.
 """
 
 import logging
@@ -40,7 +40,8 @@ FIRST_DELAY: Final = 30.0
 _INTERVAL: Final = 3600.0
 _ROUND: Final = 30.0
 # After each transaction a purge pauses for this share of the time that the transaction took, which
-# includes its wait for other writers. So it is back in time to have every other turn.
+# includes its wait for other writers. That lets another writer in, and is short enough for the
+# purge to come next again.
 _PAUSE_SHARE: Final = 0.25
 _LONGEST_PAUSE: Final = 0.25
 

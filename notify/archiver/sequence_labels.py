@@ -49,7 +49,10 @@ class SequenceLabels:
         return next((each.labels for each in self._stores.records.find(wanted).records), None)
 
     def _in_redis(self, id: str, start: datetime) -> Mapping[str, str] | None:
-        """Returns the labels of a step that is still queued, or whose record waits in Redis."""
+        """Returns the labels of a step that is still queued, or whose record waits in Redis.
+
+        To find the latter, it moves the waiting records to the archive.
+        """
         stores = self._stores
         if (plan := stores.sequences.get(id)) and plan.started_at == start:
             for note in stores.admissions.notes(map(plan.step_id, plan.steps)).values():

@@ -4,7 +4,8 @@ Every list of channels derives from ``CHANNEL_SPECS``: the checks of a notificat
 configuration types, command-line choices, the API's schema, queues, metrics ports, and a person's
 addresses and preferences.
 
-To add a channel, add a row here, a provider (a profile or a class) and ``channels/NAME.toml``.
+To add a channel, add a row here, a provider (a declarative profile or a Python class) and
+``channels/NAME.toml``.
 """
 
 import re
@@ -29,7 +30,7 @@ from notify.core.fields.recipient_syntax import (
 from notify.core.workflows.runs import PASSED_FIELDS
 
 CHANNEL_NAME: Final = re.compile(r"[a-z]+")
-"""RabbitMQ's policies and permissions cover the work queues of every such name."""
+"""The form of a channel's name. RabbitMQ's policies and permissions cover every such channel."""
 _CONTENT_FIELDS: Final = ("body", "data", "html", "link", "subject")
 
 
@@ -96,17 +97,22 @@ class ChannelSpec:
     required: tuple[tuple[str, ...], ...]
     """Groups of content fields. A notification or template needs one field of each group."""
     metrics_port: int
-    """The distance from ``metrics.first_port`` to the port of the channel's own urgent worker; its
-    normal worker has the next port. Sites scrape these ports, so they never change. The other
-    processes have 0 to 4 and 11, and the limit is 19."""
+    """The metrics port of the channel's urgent worker, as an offset from ``metrics.first_port``.
+
+    Its normal worker has the next port. Sites scrape these ports, so they never change. Other
+    processes use the offsets 0 to 4 and 11, and the highest allowed is 19.
+    """
     provider_types: tuple[str, ...] = ("profile", "python")
     extras: tuple[str, ...] = ()
     """The optional fields that the channel uses, such as ``attachments`` and ``unsubscribe``."""
     template_file: str = ""
     """The file in a template that names a template stored at the provider, and its variables."""
     raw_payload: bool = False
-    """Whether ``data`` is the whole payload. A template with data then renders nothing else, and a
-    notification needs only some content field, which may be empty."""
+    """Whether ``data`` is sent as the whole payload, as in a webhook.
+
+    A template that has a file for ``data`` then renders no other field. A notification is valid if
+    any of its content fields is set, even to an empty value.
+    """
     segmented: bool = False
     """Whether providers split a body into segments, and charge for each."""
     delivery_prevails: bool = False
@@ -114,7 +120,7 @@ class ChannelSpec:
     the recipient's devices reports on its own."""
     needs_opt_in: bool = False
     """Whether storing a person's address on this channel records their consent to it. A request
-    that replaces the person's data then leaves that address alone, unless it gives one.
+    that replaces all of the person's data then keeps that address if the request omits it.
     """
     title: str = ""
     """The channel's display name. By default, pages show the capitalised name."""
@@ -230,7 +236,8 @@ PHONE_CHANNELS: Final = tuple(
     name for name, spec in CHANNEL_SPECS.items() if spec.recipient is PHONE_NUMBER
 )
 
-# For pydantic, which validates them. Type checkers cannot evaluate a computed Literal.
+# Pydantic validates channel names against these Literals. Type checkers cannot evaluate a computed
+# Literal, so they see ``str``.
 if TYPE_CHECKING:
     ChannelName: TypeAlias = str
     PreferenceChannel: TypeAlias = str

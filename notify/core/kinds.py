@@ -44,7 +44,7 @@ class Kind(StrEnum):
     CALLBACK = "callback"
     """A webhook that reports a notification's outcome to the application that sent it."""
     HEARTBEAT = "heartbeat"
-    """The exporter's test message, which reaches no provider."""
+    """A synthetic message with which the metrics exporter tests a queue. No provider gets it."""
 
 
 WORKFLOW_KINDS: Final = frozenset({Kind.RUN, Kind.DIGEST, Kind.BROADCAST})

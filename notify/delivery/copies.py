@@ -59,7 +59,8 @@ class Copies:
     def conclude(self, outcome: Outcome) -> Outcome:
         """Returns the send's outcome, with the copies that were left out added to it.
 
-        A failure that could concern a copy's address does not suppress the main recipient.
+        If a copy's address could have caused a failure, the outcome is changed so that the main
+        recipient is not suppressed for it.
         """
         suppressed = [
             LeftOut(address=mailbox.address, reason=reason)
@@ -77,8 +78,9 @@ class Copies:
     def separate(self, outcome: Outcome, now: datetime) -> list[Notification]:
         """Returns a separate email for each copy that the outcome leaves unsent.
 
-        These are the copies that the server has deferred, or all copies if the email has failed
-        only because of the main recipient's address. Each new email is then checked like any other.
+        These are the copies that the server has deferred, or all but the erased ones if the email
+        has failed only because of the main recipient's address. Each new email is then checked like
+        any other.
         """
         channel = self._notification.channel
         if isinstance(outcome, Accepted):

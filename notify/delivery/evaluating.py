@@ -51,7 +51,7 @@ class EvaluatingPipeline(BasePipeline):
             return
         if not self.until_durable(partial(self.ledger.incomplete, [repeat.notification.id])):
             return
-        # Redis is being restored, and may lack the children's recipients until then.
+        # Wait while Redis is being restored, because it may still lack the children's recipients.
         if self.ledger.restore.waiting:
             self.postpone(repeat, Postponed(HOLD_DELAY, Handled.ON_HOLD, is_known=True))
         elif not self.until_durable(partial(self._publish_lost, repeat)):
@@ -129,7 +129,7 @@ class EvaluatingPipeline(BasePipeline):
         if isinstance(outcome, Skipped):
             self.log_step("closed", envelope, outcome=state, reason=outcome.reason)
         else:
-            # Count this as "delivered", because alerts compare a channel's dead letters and
-            # heartbeats with that metric.
+            # Count a finished parent as "delivered", because alerts use that metric as the number
+            # of a channel's successes.
             self.log_step("delivered", envelope, outcome=state)
         return Handled(state)

@@ -5,7 +5,8 @@ archived. The worker first writes this next step to the ledger (the state of eac
 publishes it here, and then marks it as published. If the worker dies in between, the worker that
 gets the message next finds the step in the ledger, and publishes it again.
 
-The module also records in Redis where postponed messages wait, and publishes Notify's own reports.
+The module also records in Redis where postponed messages wait, and publishes the reports that
+Notify itself sends, for example that a webhook URL was disabled.
 """
 
 import logging
@@ -53,7 +54,7 @@ def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
         alone=False,
         redelivered=envelope.redelivered and is_still_in_doubt,
         provider=step.provider,
-        # A step that the ledger wrote after a worker's death lacks this count.
+        # Never lower the count: a step that the ledger wrote after a worker's death lacks it.
         uncounted_attempts=max(envelope.uncounted_attempts, step.rate_limited),
         refusals=step.refusals,
         deferred=max(envelope.deferred, step.held),
@@ -96,9 +97,9 @@ class StepPublisher:
         else:
             if attempts is None:
                 attempts = self._until_durable(lambda: self._ledger.attempts(id))
-            # The limit for one recipient has stopped this message, so its workflow will not fall
-            # back. Give it the workflow's expiry instead of its step's, so that it can still be
-            # replayed.
+            # If the limit on messages to one recipient has stopped this message, its workflow will
+            # not fall back to another channel. So let the message expire with the workflow instead
+            # of with its step, which leaves an operator time to send it again.
             if attempts and attempts[-1].get("code") == FLOOD:
                 capped = envelope.notification
                 capped = capped.evolve(**without_fallback(capped.labels))
@@ -140,8 +141,8 @@ class StepPublisher:
     def record_wait(self, envelope: Envelope, seconds: int = 0) -> None:
         """Records a message that waits before its first attempt, so that a search can find it.
 
-        Redis keeps a limited number of these notes for each queue. While they are all taken, it is
-        asked only every few seconds. Never raises.
+        Redis keeps a limited number of these notes for each queue. Once that number is reached,
+        this method tries again only every few seconds. Never raises.
         """
         has_record = envelope.attempt > 1 or envelope.generation > 1
         if has_record or envelope.kind not in (Kind.PLAIN, Kind.MESSAGE):

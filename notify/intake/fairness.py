@@ -30,15 +30,15 @@ from notify.templates import Templates
 
 ALLOWANCE: Final = 40
 """How many notifications of a sender can wait in a normal queue before the rest move to bulk."""
-# The default ratio of a bulk queue's concurrency to that of the normal queue.
+# The default speed of a bulk queue: the ratio of its concurrency to that of the normal queue.
 _DEFAULT_SPEED: Final = 0.5
-# For how many of a route's latest notifications the sender is remembered.
+# The most notifications whose senders are remembered, for each ``QueueRoute``.
 _REMEMBERED: Final = 10_000
 # Seconds for which a measured backlog is trusted, before RabbitMQ is asked again.
 _FRESH: Final = 0.1
 
 QueueRoute = tuple[str, ...]
-"""The channels whose queues a notification, or any message made from it, passes through."""
+"""A route: the channels whose queues a notification and its messages pass through."""
 
 
 def route_of(
@@ -138,9 +138,9 @@ class Fairness:
         with backlog.lock:
             if backlog.counts[sender] + size > ALLOWANCE:
                 self._measure(route, backlog)
-            # With a bulk queue that is slower than the default, ``_room`` splits every burst
-            # between the queues. A broadcast cannot be split, so it goes where its larger part
-            # would.
+            # A broadcast cannot be split between the queues, so it normally stays only if all of it
+            # has room. But if the bulk queue is slower than the default, ``_room`` would split
+            # every burst, so there it is enough that half of the broadcast has room.
             is_slow = _bulk_speed(route, self._stores.settings) < _DEFAULT_SPEED
             if self._room(sender, size, route, backlog) < (size / 2 if is_slow else size):
                 return False
@@ -202,9 +202,9 @@ class Fairness:
             return count
         own = min(backlog.bulk, self._stores.admissions.moved(sender))
         speed = _bulk_speed(route, self._stores.settings)
-        # ``sooner`` is how many would be sent sooner from the normal queue. The sender's own
-        # backlog is ahead of them in either queue, so it is left out of the comparison, unless an
-        # operator has made the bulk queue slower than it is by default.
+        # ``sooner`` is how many of them would be sent sooner from the normal queue than from the
+        # bulk queue. What the sender already has in the bulk queue is left out of the comparison,
+        # unless an operator has made that queue slower than it is by default.
         if speed >= _DEFAULT_SPEED:
             sooner = (backlog.bulk - own) / speed - backlog.normal
         else:
@@ -215,7 +215,8 @@ class Fairness:
 def _bulk_speed(route: QueueRoute, settings: Settings) -> float:
     """Returns the lowest ratio of bulk to normal concurrency among a route's channels.
 
-    An odd concurrency is rounded down, as it is for the default.
+    The normal concurrency is rounded down to an even number, so that the default bulk concurrency,
+    which is half of it rounded down, gives a ratio of one half.
     """
     queues = (settings.channel(each).queues for each in route[1:] or route)
     return min(each.bulk.concurrency / (each.normal.concurrency // 2 * 2 or 1) for each in queues)

@@ -17,7 +17,8 @@ def header_for_hashes(value: str) -> str:
     """
     value = _text(value.replace("\r\n", "").encode("latin-1"), "utf-8")
     with suppress(ValueError, MessageError):
-        # decode_header would turn other characters into escapes.
+        # Pass the UTF-8 bytes as Latin-1, because decode_header turns characters outside Latin-1
+        # into escape sequences.
         words = decode_header(value.encode().decode("latin-1"))
         if isinstance(words[0][0], bytes):
             value = "".join(_text(bytes(text), charset) for text, charset in words)

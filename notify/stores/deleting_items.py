@@ -2,8 +2,9 @@
 
 Inbox items reach the SQL archive through a queue, so a copy of an item may still be on its way when
 the item is deleted. The archiver (the process that stores the items) checks ``inbox_deletions`` and
-drops such a copy. This module writes those entries, using each item's send time from the archive to
-decide when its id may be used for a new item.
+drops such a copy. This module writes those entries. It looks up each item's send time in the
+archive, because that decides from when the same id stands for a new item, which must not be
+dropped.
 """
 
 from collections.abc import Collection

@@ -93,8 +93,9 @@ class Completion:
         copies = in_thread(
             lambda: [Copy(builders[e.id](priority, via), e, progress.moved) for e in wanted]
         )
-        # The queued remainder can take over from a broadcast that is still running, so its cursor
-        # must not be ahead of that broadcast's.
+        # Queue a copy of the broadcast for the remaining pages. A worker may take that copy in
+        # place of an original that is still running, so the copy's cursor must not be ahead of the
+        # original's, or members would be skipped.
         if page.end and (page.end < progress.after or not progress.due):
             via = replace(via, progress=replace(progress, after=page.end))
             rest = broadcast.evolve(priority=priority, via=via.to_dict())
@@ -111,8 +112,8 @@ class Completion:
         run = repeat.notification
         ids = self._ledger.run_messages(run.id) or message_ids(parent.attempts)
         for record in self._ledger.children(run.id, run.content_hash, ids).own.values():
-            # Check the person, because a parent that was restored from the SQL archive accepts any
-            # request with its id as a repeat.
+            # Check that the repeat is for the same person. If the parent's state was restored from
+            # the SQL archive, any request with its id counts as a repeat, whatever its content.
             person = InternalLabels(record.details.get("labels")).person
             if record.awaits_content and person in (None, person_key(run.recipient)):
                 first = min(e.progress.first_queued or e.changed_at for e in (parent, record))
@@ -139,9 +140,10 @@ class Completion:
         return message
 
     def _load_items(self, evaluation: Evaluation) -> None:
-        """Loads the digest items that are still wanted into the evaluation.
+        """Loads a digest's items (the runs that it combines) into the evaluation, for rendering.
 
-        If no item is wanted any longer, all stay, and the message's worker skips it.
+        Items that are no longer wanted are left out. If that applies to every item, all are loaded,
+        and the worker that gets the rebuilt message skips it.
         """
         store, id = self._stores.digests, evaluation.run.id
         digest = store.get(id)
@@ -158,8 +160,8 @@ def _former_step(
     """Reconstructs a message's step after the run has ended and deleted the stored steps.
 
     The addresses were deleted with the steps, so the person's current address is used. If the run
-    has fallen back to a later step, the rebuilt message expires at the run's end, so it is not
-    sent.
+    has fallen back to a later step, the rebuilt message is given the run's end as its expiry, so
+    that it is not sent.
     """
     channel, person, workflow = message_channel(id), evaluation.person, evaluation.workflow
     addresses = {

@@ -37,7 +37,10 @@ def exclusions(evaluation: Evaluation) -> dict[str, Reach]:
 
 
 def undecided_steps(evaluation: Evaluation) -> list[int]:
-    """Returns the indexes of the steps that could send or wait, with unevaluated conditions."""
+    """Returns the indexes of the steps whose conditions have yet to be evaluated.
+
+    A step whose channels the run may not use is left out, unless it waits for a read.
+    """
     return [
         number
         for number, step in enumerate(evaluation.workflow.steps)
@@ -118,10 +121,11 @@ def digest_choice(evaluation: Evaluation) -> Iterator[HistoryEvent]:
 
 
 def lacks_tested_variables(evaluation: Evaluation, fitting: Template) -> bool:
-    """Whether the newest version's conditions test a variable that the run may not have.
+    """Whether conditions in the template's newest version test a variable that the run may lack.
 
     ``fitting`` is the version of the template that accepts the run's variables. A variable counts
-    as missing if that version lacks it, or gives it another type.
+    as missing if that version lacks it, or gives it another type. For a digest, every variable in a
+    step's condition counts as missing.
     """
     newest = evaluation.template
     if evaluation.digest:

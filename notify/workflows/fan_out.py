@@ -7,8 +7,8 @@ channels have a backlog. So no queue holds more than a few pages of one broadcas
 get their turn.
 
 Publishing a page twice is harmless, because a member's notification always has the same id, and
-workers drop duplicates. That works only for as long as Redis remembers these ids, so a parent that
-gets older fails.
+workers drop duplicates. That works only for as long as Redis remembers these ids, so a broadcast
+that is still unfinished after that time fails.
 
 ``audiences`` finds the members; this module only sees them as pages.
 """
@@ -132,7 +132,7 @@ class FanOut:
             return PermanentFailure(Reason.EXPIRED, "expires_at passed before it ended")
         if (now - via.due).total_seconds() > retention:
             return PermanentFailure(Reason.EXPIRED, TOO_OLD)
-        # Redis has lost data, so wait until the audience is restored.
+        # If Redis has lost data, wait until the audience is restored.
         if self._stores.ledger.restore.waiting:
             return Waiting(now)
 
@@ -237,7 +237,8 @@ class FanOut:
             return None
         if not self._uses_any(parent, audience, last_page.keys, deep):
             return None
-        # A queue this slow will not run empty while the parent is in a delay queue.
+        # After a long pause, wait in a delay queue instead of in the worker. That takes longer, but
+        # a backlog that drains this slowly will not run out meanwhile.
         if paused > _DOUBLED_AFTER:
             return Continuing(parent, slowly=True)
         return Continuing(parent, pause=_SHORT_PAUSE)

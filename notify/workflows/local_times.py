@@ -33,7 +33,8 @@ def until_local_time(evaluation: Evaluation) -> Waiting | None:
 def too_late(evaluation: Evaluation) -> PermanentFailure | None:
     """Returns how the run ends if the scheduler queued it too late for its person, or else None.
 
-    The run's field ``late`` says up to which instant people's times count as missed.
+    The scheduler puts a cutoff in the run's field ``late``. The run is too late if ``local_time``,
+    in the person's time zone, came before that cutoff.
     """
     run = evaluation.run
     if not run.late or run.local_time is None or _has_begun(evaluation):

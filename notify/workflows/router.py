@@ -232,13 +232,13 @@ class Router:
             outcome = outcome or self._take_steps(evaluation)
             has_ended = not isinstance(outcome, Waiting)
             self._frequency.settle(evaluation, self._retention, has_ended=has_ended)
-        # Only a digest's condition raises here. Errors in steps' conditions go to ``route``.
+        # This error comes from a digest's condition. ``route`` handles those in steps' conditions.
         except ConditionError as error:
             return condition_failure(error.problem), events
         except (ConfigError, InvalidNotification) as error:
             return PermanentFailure(Reason.INVALID, _first_line(error)), events
         unreachable = isinstance(outcome, PermanentFailure) and outcome.reason == Reason.UNREACHABLE
-        # Redis has lost data, so wait until the person is restored.
+        # If Redis has lost data, the person's addresses may be among it, so wait for the restore.
         if unreachable and self._ledger.restore.waiting:
             return Waiting(evaluation.now), ()
         return outcome, events
@@ -507,13 +507,14 @@ class Router:
         for id, record in own.items():
             state = derive_state(StatusEvidence(ledger=record.progress))
             abandoned = record.lease_until is not None and record.lease_until < evaluation.now
-            # A lost message counts as waiting until the step ends: a resubmitted run publishes it
-            # again, and otherwise it may still turn up.
+            # A message that RabbitMQ seems to have lost counts as waiting until the step ends,
+            # because it may still turn up, or be published again if the run is resubmitted.
             step_end = (step.ends_at or 0) + CLOCK_TOLERANCE
             may_return = record.is_lost and evaluation.now.timestamp() < step_end
             states[id] = State.WAITING if abandoned or may_return or state is None else state
-        # Search all attempts, so that a message counts as stopped by the limit even after an
-        # operator has replayed it. The replay no longer expires with the step.
+        # Search all attempts, so that a message still counts as stopped by the limit after an
+        # operator has sent it again. Such a message does not expire with its step, so a fallback
+        # could duplicate it.
         return states, any(e.get("code") == FLOOD for each in own.values() for e in each.attempts)
 
     def _is_unlisted(self, evaluation: Evaluation) -> bool:
@@ -594,8 +595,9 @@ class Router:
             return
         messages = built or self._build(evaluation, step)
         if evaluation.envelope.generation > 1:
-            # This run was replayed or resubmitted. Do not republish a message whose id its channel
-            # may have forgotten, because the duplicate would then be sent.
+            # This run was replayed or resubmitted. Do not republish a message that is older than
+            # its channel's retention: Redis may have forgotten its id, and would not recognize the
+            # duplicate.
             age, made = (
                 evaluation.now.timestamp() - step.started_at,
                 message_ids(evaluation.history),

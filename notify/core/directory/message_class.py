@@ -62,7 +62,10 @@ def classify(
 
 
 def class_in(category: CategorySettings | None, *, urgent: bool, optional: bool) -> MessageClass:
-    """Returns the class of a category's messages. With ``optional``, they are never required."""
+    """Returns the class of a category's messages.
+
+    With ``optional``, they do not count as required even if the category is.
+    """
     if category is not None and category.required:
         return MessageClass(urgent, required=not optional)
     return MessageClass(urgent, marketing=category.marketing if category else None)

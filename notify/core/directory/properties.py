@@ -23,7 +23,8 @@ PROPERTY_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 MAX_PROPERTY_NUMBER: Final = 10**15
 _FULL_WIDTH: Final = str.maketrans("\uff10\uff0e\uff0c", "0.,")
 _WHOLE_ZERO: Final = re.compile("[-+\u2212]?0")
-# Also as databases and spreadsheets write it with an exponent: 0E-8 and 0.00E+00.
+# Matches a zero with decimals, or with an exponent as databases and spreadsheets write it: 0E-8 and
+# 0.00E+00.
 _DECIMAL_ZERO: Final = re.compile("[-+\u2212]?(?:0?[.,]0+|0)(?:[eE][-+][0-9]+)?")
 # Texts that may mean false or zero. They cause a warning, and are not converted: "no" is also the
 # code for Norwegian, "f" a sex or a grade, and "0 %" needs its unit when it is printed.
@@ -52,7 +53,7 @@ def read_properties(properties: Any) -> dict[str, PropertyValue | None]:
     """
     if not isinstance(properties, Mapping):
         raise InvalidNotification("properties", 'must be an object such as {"plan": "pro"}')
-    # A change may remove all properties, and add as many.
+    # Allow twice the limit, because one request may remove every property and add as many new ones.
     if len(properties) > 2 * MAX_PROPERTIES:
         raise InvalidNotification("properties", TOO_MANY_PROPERTIES)
     read = {}
@@ -114,7 +115,7 @@ def _read_value(field: str, value: Any) -> PropertyValue | None:
 def _read_text(field: str, text: str, limit: int) -> str:
     if len(text) > limit:
         raise InvalidNotification(field, f"must have at most {limit} characters")
-    # Names in right-to-left scripts often come with direction marks, which reorder nothing.
+    # Allow direction marks: names in right-to-left scripts often have them, and they are harmless.
     if has_unsafe_characters(re.sub("[\u061c\u200e\u200f]", "", text)):
         raise InvalidNotification(field, "must not contain control characters or line breaks")
     return text.strip()

@@ -1,13 +1,15 @@
 """The causes of a suppression, and how they are stored in its Redis hash.
 
 A suppression blocks messages to one address. It can have several causes at once, such as a bounce
-and an unsubscribe, and each cause is lifted separately. The widest cause is the one that blocks the
-most messages. The functions here convert between causes and the hash's fields, without I/O.
+and an unsubscribe, and each cause is lifted separately. A STOP is an opt-out by a reply to a text
+message, and START undoes it. The widest cause is the one that blocks the most messages. The
+functions here convert between causes and the hash's fields, without I/O.
 
-Each cause is one field. Its name encodes what the cause is, and its value has the cause's times. If
-the cause applies to one tenant (a customer organization), the name has that tenant after the
-purpose and an "@". A cause has no comment of its own, so erasing personal data only has to remove
-the hash's one comment, which is in the field ``by``.
+Each cause is one field. Its name, ``cause:KIND|SCOPE|ORIGIN|PURPOSE|SOURCE|REASON``, has the
+attributes of the ``SuppressionCause``, and its value has the times. If the cause applies to one
+tenant (a customer organization), "@" and that tenant are appended to the purpose. A cause has no
+comment of its own, so erasing personal data only has to remove the hash's one comment, which is in
+the field ``by``.
 
 The summary fields ``reason``, ``source``, ``by``, ``since`` and ``scope`` describe the widest
 cause, and ``locked`` is the time of the latest STOP or complaint. Releases up to 0.7 stored only
@@ -43,12 +45,13 @@ required categories, which a person cannot opt out of.
 
 _COMPLAINT: Final = re.compile("complain|spam|abuse", re.IGNORECASE)
 _STOP_OR_COMPLAINT: Final = re.compile(rf"(?<![a-z])stop|{_COMPLAINT.pattern}", re.IGNORECASE)
-# A provider's refusal has the reason recipient_refused, and its profile's words as the comment.
+# Finds an opt-out in a comment. After a provider's refusal, the reason is only recipient_refused,
+# and the comment describes the provider's error.
 _REFUSED_BY_RECIPIENT: Final = re.compile(
     r"opted.out|complain|unsubscrib|recipient has barred|\bSTOP\b", re.IGNORECASE
 )
 _UNSUBSCRIBE: Final = re.compile("unsub|opt(ed)?.?out", re.IGNORECASE)
-# Our own reasons, the words in other services' exports, and SMTP's codes.
+# Finds a bounce in a reason: one of our own, a word from another service's export, or an SMTP code.
 _BOUNCE: Final = re.compile(
     r"^(recipient_)?refused$|^endpoint_(gone|failing)$|^recipient_unavailable$|bounc|cleaned"
     r"|invalid|undeliver|no such|not exist|unknown user|user unknown|\b55\d\b|\b5\.\d\.\d",
@@ -123,7 +126,10 @@ class SuppressionCause:
 
     @property
     def protected(self) -> bool:
-        """Whether it is a STOP or a complaint, which only an operator or the recipient lifts."""
+        """Whether only an operator or the recipient can lift the cause.
+
+        That is so for a STOP, an opt-out of marketing, and a complaint.
+        """
         return self.kind in _PROTECTED
 
     @property
@@ -161,7 +167,7 @@ def is_opt_out(reason: str, source: str, comment: str) -> bool:
     """Whether a suppression that stops everything stands for a recipient's STOP or complaint."""
     if reason == OPTED_OUT or _STOP_OR_COMPLAINT.search(reason):
         return True
-    # For these two sources, the comment is the name of an API key or of a user.
+    # Ignore the comment for these two sources, where it is the name of an API key or of a user.
     return source not in ("api", "operator") and bool(_REFUSED_BY_RECIPIENT.search(comment))
 
 
@@ -243,8 +249,9 @@ def read_causes(channel: str, fields: Mapping[str, str]) -> list[SuppressionCaus
     if not any(_describes(fields, each) for each in causes):
         causes.append(_described_cause(channel, fields, locked))
     if locked and not any(each.opted_out_at and each.opted_out_at >= locked for each in causes):
-        # A suppression is identified by its time. A vendor reports whole seconds, which would not
-        # be unique, so the microseconds of "since" are added.
+        # "locked" shows an opt-out that no cause accounts for, so add one. Its time must be unique,
+        # because it identifies the suppression. Vendors report whole seconds, so the microseconds
+        # are taken from "since".
         since = locked.replace(microsecond=instant(fields["since"]).microsecond)
         notes = {"reason": OPTED_OUT, "source": "notify", "comment": "", "origin": EARLIER}
         causes.append(new_cause(channel, scope="all", since=since, opted_out_at=locked, **notes))
@@ -347,8 +354,9 @@ def _in_order(
             merged[each.name] = replace(first, opted_out_at=each.opted_out_at)
 
     def rank(cause: SuppressionCause) -> tuple[bool, bool, bool, datetime, bool, str]:
-        # A URL that has only failed is still tried for tenants' endpoints, so that cause is
-        # narrower than a block by an operator or an application.
+        # If a URL is suppressed only because sends to it have failed, tenants' endpoints with that
+        # URL are still tried. So that cause is narrower than a block by an operator or an
+        # application.
         has_failed = channel == "webhook" and cause.source not in _NO_PROVIDERS
         is_other = not _describes(fields, cause)
         is_narrow = cause.scope != "all", bool(cause.tenant)

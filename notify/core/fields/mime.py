@@ -89,14 +89,14 @@ def with_crlf(message: str) -> str:
 
 
 def _has_crlf(message: str) -> bool:
-    """Whether every line break is CRLF. The decoder takes a fifth of the time of counting them."""
+    """Whether every line break is CRLF. The decoder is five times as fast as counting them."""
     decoder = IncrementalNewlineDecoder(None, translate=False)
     decoder.decode(message, final=True)
     return decoder.newlines in (None, "\r\n")
 
 
 def split(message: str) -> tuple[list[MimeHeader], str]:
-    """Returns the headers and the body. Raises ``InvalidNotification`` for too many headers."""
+    """Returns the headers and the body. Raises ``InvalidNotification`` for oversized headers."""
     headers, at = read_headers(message)
     return headers, message[at:]
 

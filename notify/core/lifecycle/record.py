@@ -127,7 +127,7 @@ class NotificationRecord:
     """The destination of its phone number, such as "+49" or "+1 JM"; see ``recipients.routes``."""
     second_try_until: datetime | None = None
     """The deadline until which an "undelivered" receipt causes a second try; see ``second_tries``.
-    It is removed when such a receipt has arrived and certainly causes none.
+    It is removed once such a receipt has arrived and it is certain that no second try will follow.
     """
     is_second_try: bool = False
     """Whether this generation is a second try. Read it with ``second_tries.is_second_try``, which

@@ -202,8 +202,8 @@ class Management:
         for name in queues if len(self.ask("/nodes") or []) == 1 else ():
             path = f"/queues/quorum/{self._vhost}/{quote(name, safe='')}/status"
             response = self._request("GET", path)
-            # RabbitMQ 3.10 lacks this route, but its listing is right. It responds with 400 instead
-            # of 404 if the virtual host's name has a slash.
+            # RabbitMQ 3.10 lacks this endpoint and responds with 404, or with 400 if the virtual
+            # host's name has a slash. Its ordinary listing does show stopped queues.
             if response.status_code in (400, *_NOT_SHOWN):
                 break
             members = self._checked(response).json()

@@ -1,7 +1,7 @@
 """Shared Lua functions for data that stops sends, expires, and must survive a loss of Redis.
 
-Such data is cancellations, the times of erasures, operators' settings for providers (modes), stops
-of schedules, and the planned times of sequences.
+This covers cancellations, the times of erasures, operators' settings for providers (modes), stopped
+schedules, and the planned times of sequences (series of reminders).
 
 Notify protects data in Redis with a change log, which the archiver process copies to SQL. Each
 logged item, called a *subject*, is restored as a hash without expiry, so the expiring keys that

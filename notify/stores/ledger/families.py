@@ -23,8 +23,9 @@ from notify.stores.redis.connection import Command, Script
 UNKNOWN_MEMBER: Final = ""
 """An entry in a broadcast's set of members which says that the set does not name all of them."""
 
-# Adds members to a broadcast's set. 0.5 and earlier marked a broadcast without naming its members,
-# so a mark without a set adds ``UNKNOWN_MEMBER`` too.
+# Adds members to a broadcast's set. Release 0.5 and earlier marked a broadcast as incomplete
+# without naming the members, so if the mark exists and the set does not, ``UNKNOWN_MEMBER`` is
+# added too.
 # KEYS: the set and the mark.
 # ARGV: milliseconds to keep the set, and the members
 _ADD_MEMBERS: Final = Script(f"""
@@ -35,7 +36,8 @@ for n = 2, #ARGV do redis.call('ZADD', KEYS[1], 0, ARGV[n]) end
 redis.call('PEXPIRE', KEYS[1], ARGV[1])
 """)
 
-# Stores the current time as the time of the latest repeat, if the record KEYS[1] is dead.
+# Stores in the record KEYS[1] the time at which its lost notification is queued again. It does
+# nothing unless the record's state is still "dead".
 _MARK_REPEATED: Final = Script(f"""
 if redis.pcall('HGET', KEYS[1], '{RecordField.STATE}') == 'dead' then
   local time = redis.call('TIME')
@@ -59,7 +61,7 @@ class FamilyNotes(LedgerBase):
             self._redis.run(_ADD_MEMBERS, keys, [milliseconds(kept), *own])
 
     def incomplete(self, ids: Collection[str]) -> set[str]:
-        """Returns the subset of these parents' ids that have ever lost a descendant."""
+        """Returns the subset of these parents' ids that are marked as incomplete."""
         if not ids:
             return set()
         keys = (incomplete_key(self._prefix, id) for id in ids)
@@ -82,7 +84,7 @@ class FamilyNotes(LedgerBase):
         return None if first.reply in ([], [UNKNOWN_MEMBER]) else page.reply
 
     def mark_repeated(self, ids: Iterable[str]) -> None:
-        """Records that lost notifications are queued again, so that a second loss is reported."""
+        """Records when lost notifications were queued again, so that a new loss can be noticed."""
         commands: list[Command[Any]] = [
             partition.own(_MARK_REPEATED.command([partition.key(id)]))
             for partition, own in self.partitions.group(ids).items()

@@ -8,7 +8,7 @@ If a copy of the message arrives later, as when the application repeats its requ
 depends on the state that was written:
 
     dead, with the reason "lost"   the copy reopens the record, and is sent
-    otherwise dead or unknown      the copy becomes the dead letter, if that is still missing
+    any other dead, or unknown     the copy becomes the dead letter, if that is still missing
     sent, routed or skipped        the copy is dropped
 """
 
@@ -39,7 +39,7 @@ _RECORDS_PER_SCRIPT: Final = 200
 
 
 class UnsentRecord(NamedTuple):
-    """A record that is not sent, and the ids of the notifications that it has created.
+    """A record that a recovery must examine, and the ids of the notifications that it created.
 
     For example, a workflow's run creates messages, and an event creates webhook deliveries.
     """
@@ -53,9 +53,10 @@ class FinalState:
     """The final state that a recovery writes for a notification.
 
     ``record`` is the new state, which is kept for ``kept`` seconds. It is written only if the
-    ledger still has the entry ``seen``, or still has none. The two hashes are used only if the
-    ledger has no entry. The record is also passed on to the SQL archive, unless ``is_archived``
-    says that it is there already. ``has_letter`` says that its dead letter exists.
+    ledger still has the entry ``seen``, or still has none. ``content_hash`` and ``request_hash``,
+    by which a repeated request is recognized, are used only if the ledger has no entry. The record
+    is also passed on to the SQL archive, unless ``is_archived`` says that it is there already.
+    ``has_letter`` says that its dead letter exists.
     """
 
     record: NotificationRecord
@@ -78,7 +79,7 @@ class RecoverySteps(LedgerBase):
         return any(any(self.partitions.scan_ids(family)) for family in ("n", "note"))
 
     def unsent(self) -> Iterator[tuple[int, list[UnsentRecord]]]:
-        """Yields each page's size, and those of its records that may still lead to a send."""
+        """Yields each page's size, and its records that are unfinished, failed or have children."""
         for ids in self.partitions.scan_ids("n"):
             found = []
             for partition, own in self.partitions.group(ids).items():
@@ -117,7 +118,7 @@ class RecoverySteps(LedgerBase):
     def mark_incomplete(self, ids: Collection[str], kept: float) -> None:
         """Records for ``kept`` seconds that a notification created by each of these ids was lost.
 
-        The API reads these marks when the request is repeated; see ``families``.
+        These marks are read when the request is repeated; see ``families``.
         """
         keys = (incomplete_key(self._prefix, id) for id in ids)
         if ids:
@@ -150,7 +151,11 @@ def _end_command(partition: Partition, final: FinalState) -> Command[int]:
 
 
 def _sent_parts(record: NotificationRecord) -> str:
-    """Returns the time and provider parts of a finished record's string; "" for a failure."""
+    """Returns the part of a finished ledger entry's text that says when and how it ended.
+
+    That is the time, followed by the provider or, if there was none, by the state and the children.
+    A failure is not stored as text, and gives "".
+    """
     if record.state in DEAD_STATES:
         return ""
     time = micros(record.sent_at or record.changed_at) // 1000

@@ -6,8 +6,8 @@ email". A worker evaluates the run whenever a step is due. Before it publishes a
 after a crash therefore publishes the same messages. If Redis loses a step, the step is worked out
 again.
 
-A run has one hash, which is deleted when the run ends normally, as routed or skipped, and expires
-otherwise:
+Besides its record in the ledger (the state of every notification in Redis), a run has one hash. The
+hash is deleted when the run ends normally, and expires if the run fails:
 
     always       the messages that are sent regardless of the steps, as JSON
     digest       which digest (a combined message) the conditions have chosen for the run, or "none"
@@ -82,7 +82,8 @@ if redis.call('TTL', key) > {_MARKS_KEPT} then redis.call('EXPIRE', key, {_MARKS
 return 1
 """)
 
-# Writes one mark to each run that has a hash. It fails while the ledger is being moved.
+# Writes one mark to each run that has a hash. It fails if the marker, a key that describes the
+# ledger's partition, says that the ledger is being moved to other servers.
 # KEYS: the runs' hashes, and the partition's marker.
 # ARGV: a field and a value for each run
 _MARK: Final = Script(
@@ -196,7 +197,7 @@ class Runs:
         return command.reply
 
     def get_command(self, run_id: str) -> Command[RunState]:
-        """Returns a command that reads a run's progress in the round trip of another step."""
+        """Returns a command that reads a run's progress, for the caller to batch with others."""
         partition = self._partitions.of(run_id)
         key = _key(partition, run_id)
         return partition.own(Command("HGETALL", key, parse=_read_state, read_only=True))

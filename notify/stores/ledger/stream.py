@@ -14,8 +14,8 @@ An entry's id is the time of the result, and it has these fields:
     r   the JSON array from ``encode_entry``, to which later versions may only append. Its 14th
         item, if there is one, is an object with the optional fields that are set.
     h   the failed attempts as JSON objects, separated by commas
-    t   optional: the server's time. Ids never decrease, so they are ahead of this time after the
-        clock was set back.
+    t   optional: the time on the server's clock. It differs from the id after the clock was set
+        back, because stream ids never decrease.
 """
 
 import json
@@ -44,8 +44,8 @@ BATCH_SIZE: Final = 1000
 # An entry's id is that time or a moment later, so the entry is among the first in the range.
 _SEARCHED_MS: Final = (-2, 1000)
 _SEARCHED_ENTRIES: Final = 250
-# Seconds by which an entry's id may be ahead of the clock, and still be taken as the time of
-# sending.
+# An entry's id counts as the time of sending, unless it is more than this many seconds ahead of the
+# field ``t``.
 _MOST_AHEAD: Final = 10.0
 _MAX_PROVIDER_ID: Final = 256
 UNSENT_SECOND_TRY: Final = State.UNDELIVERED
@@ -139,7 +139,8 @@ class RecordStream:
             client: Any = server.client
             removed = int(client.xdel(partition.stream, *entries))
             dropped = sum(each is None for each in entries.values())
-            # While the ledger is moved, the marker (the hash with this count) is a string.
+            # The count is in the partition's marker, which is normally a hash. The marker is a
+            # string while the ledger is moved to other servers, and then nothing is counted.
             if removed and dropped and client.type(partition.marker) != "string":
                 client.hincrby(partition.marker, MarkerField.DROPPED, dropped)
             return removed
@@ -182,7 +183,7 @@ def encode_entry(
 
 
 def _clock_time(at: datetime, fields: Mapping[str, str]) -> datetime:
-    """Returns the time of an entry's id, unless that is more than a moment ahead of the clock."""
+    """Returns ``at``, the time in an entry's id, or the field ``t`` if that is much earlier."""
     clock = instant_from_ms(fields["t"]) if "t" in fields else at
     return clock if (at - clock).total_seconds() > _MOST_AHEAD else at
 

@@ -25,8 +25,9 @@ _CHECK_EVERY: Final = 0.5
 class Suspensions:
     """Tracks the suspended partitions, and probes each in the background.
 
-    A suspension lasts until its background thread has called ``recover`` without an error.
-    ``count`` is the total number of partitions. Thread-safe.
+    ``recover`` tests a partition, and raises ``LedgerUnavailable`` while it is down. A background
+    thread calls it until it succeeds, which ends the suspension. ``count`` is the total number of
+    partitions. Thread-safe.
     """
 
     def __init__(self, count: int, recover: Callable[[Partition], None]) -> None:
@@ -79,8 +80,8 @@ class Suspensions:
                 continue
             del self.causes[partition]
             log.info("partition resumed", extra=event(partition=partition.number))
-            # A claim that was under way may have failed since the call above. Call ``recover`` once
-            # more, because it also releases such claims.
+            # ``recover`` also releases claims to which Redis never responded. Call it once more,
+            # because another such claim may have failed since the call above.
             try:
                 self._recover(partition)
             except ShardUnavailable as error:

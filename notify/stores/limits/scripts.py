@@ -115,12 +115,12 @@ end
 #   tat     the time of the next slot (as in the generic cell rate algorithm, ITU-T I.371)
 #   seen    when the last slot was given out
 #   turn    when the next caller that is denied a slot should ask again
-#   first   until when bulk gives way to a caller that was denied
+#   first   until when bulk sends are refused, to let in a more urgent caller that was denied
 #   qu, qn  until when lower priorities leave the quotas to a waiting urgent or normal caller
 #   full    until when a quota has no room, as far as the last caller knows
 #   dn, du  the cost that normal and urgent notifications have used today
 #   day     when that day ends
-#   hold    the end of the pause, which begins when the provider has refused a send as too much
+#   hold    the end of the pause, which begins when the provider responds with a rate limit
 #   usual   the rate (1/s) before the first refusal
 #   top     the rate at the last refusal
 #   back    how long the rate takes to return to top
@@ -406,11 +406,11 @@ keep(pace, HOUR)
 
 # Circuit breakers, statistics and the operator's mode. A provider's hash ``breaker`` has:
 #
-#   w0…w9         a ring of buckets, each a tenth of the window wide: the sends that are shown
-#   j0…j9         the same for the sends that the breaker judges: those since its last change,
-#                 with the refusals of the account in place of the latency
+#   w0…w9         counts of recent sends for display: a ring of buckets, each a tenth of the window
+#   j0…j9         the same for the breaker's decisions: only the sends since its state last changed,
+#                 and with the number of refusals in place of the time spent sending
 #   width         the width of such a bucket
-#   r0…r10        a ring of seconds, for the measured rate
+#   r0…r10        a ring of one-second buckets, for measuring the rate
 #   took          when a success was last reported
 #   open          "1" unless the breaker is closed; when its time is over, it counts as half open
 #   since         when it left the closed state
@@ -418,8 +418,8 @@ keep(pace, HOUR)
 #   closed        when it was last closed
 #   owner, lease  which worker has the permit for a trial, and until when
 #   turn          the epoch: how often the breaker has changed
-#   refusing      the last epoch in which it was open for failures that messages may have caused. In
-#                 any other it is open for an outage, also if a worker without this field opened it
+#   refusing      the last epoch in which it opened because of refusals, which the messages may have
+#                 caused. If this is not the current epoch, an open breaker means an outage
 #   refused       when a send was last refused while it was open
 #
 # The hash ``mode`` is the operator's choice: mode, by, until. STATES and REPORT take six keys for

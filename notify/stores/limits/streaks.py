@@ -6,9 +6,9 @@ derives the streaks from the results that are stored in Redis, and does no I/O i
 says how many failures of each kind are needed.
 
 A streak has one of three scopes: the whole provider, one sender, or one *route*, which is a sender
-and a destination such as a country or a mail domain. Attempts to send and *receipts* (the
-provider's later reports on delivery) have separate streaks, because a provider may accept messages
-that never arrive.
+(such as a From address) together with a destination (a country or a mail domain). Attempts to send
+and *receipts* (the provider's later reports on delivery) have separate streaks, because a provider
+may accept messages that never arrive.
 """
 
 from collections import defaultdict
@@ -36,7 +36,8 @@ from notify.stores.limits.streak_lines import (
 )
 
 _SECOND: Final = 1_000_000
-# How long after a retry's due time, or a failure without a retry, the next result is still awaited.
+# A retry counts as waiting until this long after it was due. A failure without a retry gets the
+# same grace period.
 _GRACE: Final = 30 * _SECOND
 # An outage is brief if its failures span less than this time.
 _BRIEF_OUTAGE: Final = 120 * _SECOND
@@ -72,10 +73,10 @@ class Streak:
     code: str
     is_proven: bool
     is_untested: bool
-    """Whether the destination may be the cause, and the provider has had no success to compare."""
+    """Whether the provider has had no success, and the destination could explain the failures."""
     is_current: bool
     loses_messages: bool
-    """Whether any of its messages was lost, or had to wait for the deadline."""
+    """Whether a failure was of a kind that rules out a timely failover, such as a timeout."""
 
     @property
     def is_of_provider(self) -> bool:
@@ -217,7 +218,8 @@ def _prove_provider_fault(failures: Sequence[Failure], succeeded: Mapping[str, S
     - The conclusive failures alone are enough for a streak. A failure is conclusive if its kind
       affects every destination, as an outage does, or if it is on the route of the provider's
       latest success. Before the first success, every failed receipt is conclusive, but a refusal
-      is not, because the provider may be a working one that was just given a new name.
+      is not, because a working provider also has no successes after it is renamed in the
+      configuration.
     - Many different recipients have failed on routes that have worked before, or on any route if
       the provider has had no success.
     """

@@ -7,8 +7,9 @@ Redis is restored from that archive's first change, or from the position that it
 used that archive. Sending is on *hold* meanwhile.
 
 Neither store then has the whole history, so a *subject* (one hash in Redis, such as a person) that
-both have is merged. ``sync`` runs the Lua code for that. The state is in these fields of the hash
-that ``directory.loss_watch`` describes:
+both have is merged. The archive's version counts as the newer one if it was changed after the time
+``merging``. The module ``sync`` runs that merge. The state is in these fields of the hash that
+``directory.loss_watch`` describes:
 
     position:IDENTITY   Redis's position in an archive that it used before
     changed             the time of the newest archived change that Redis has, in microseconds
@@ -36,7 +37,8 @@ def has_history(archived: Mapping[str, int]) -> bool:
 def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:
     """Whether the archive has a history, and is not the one whose identity Redis has ``noted``.
 
-    Redis must then be restored from it, whatever Redis's position and counter are.
+    Redis must then be restored from it, however far Redis's position had advanced in the other
+    archive.
     """
     return has_history(archived) and noted not in (None, archived.get(IDENTITY, EARLIER_ARCHIVE))
 

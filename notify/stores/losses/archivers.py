@@ -31,11 +31,12 @@ _READ: Final = Script("""
 return {redis.call('TIME')[1], redis.call('HGETALL', KEYS[1]),
   redis.call('HMGET', KEYS[2], 'archive', 'location')}
 """)
-# Writes an archiver's note and returns 1. With ARGV[3] it is a claim to begin working, and returns
-# 0 instead if a working archiver at another location has appeared that the caller has not seen. A
-# claim, or a working archiver of the active archive, also stores that archive's location. An
-# expired note is kept for five minutes, for ``has_silent``. ARGV: the process and its note; for a
-# claim also the processes seen working, and ``LIVE_FOR``.
+# Writes an archiver's note and returns 1. If the call is a claim to begin working, it returns 0
+# instead when a rival has appeared that the caller has not seen. The note's location is stored as
+# that of the active archive after a claim, and whenever a working archiver of that archive renews
+# its note. Expired notes are kept for five minutes, for ``ArchiverRoll.has_silent``.
+#
+# ARGV: the process and its note; for a claim also the processes seen working, and ``LIVE_FOR``
 _WRITE: Final = Script("""
 local time, own, KEPT = redis.call('TIME'), cjson.decode(ARGV[2]), 300
 local seen, live_for = ARGV[3] and cjson.decode(ARGV[3]), tonumber(ARGV[4])
@@ -101,7 +102,8 @@ class ArchiverRoll:
     def rivals(self, identity: int, location: str) -> list[ArchiverNote]:
         """Returns the working archivers at other locations that the given archive must yield to.
 
-        If the given archive is the active one, those are only the archivers that use a copy of it.
+        If the given archive is the active one, it yields only to archivers that use a copy of it,
+        with the same identity.
         """
         is_named = identity == self.identity
         return [
@@ -118,7 +120,7 @@ class ArchiverRoll:
         return [each for each in rivals if each.identity == self.identity != identity]
 
     def needs_recover(self, meta: Mapping[str, int], location: str) -> bool:
-        """Whether this archive was on standby, and needs ``notify recover`` to become active.
+        """Whether this archive has yielded to a rival, and needs ``notify recover`` to be used.
 
         ``meta`` are the rows of the archive's table of that name.
         """

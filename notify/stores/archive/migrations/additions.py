@@ -7,7 +7,7 @@ numbers of their own and, like migrations, never change once they are released.
 
 The row "additions" of the table ``meta`` has the highest number that was applied. It tells an older
 program that the archive has data which it does not know. Missing additions are found from the
-database's catalog instead, because an archive that release 0.3 has copied has that row but lacks
+database's catalog instead, because when release 0.3 copies an archive, it copies that row but not
 the additions.
 """
 
@@ -263,8 +263,8 @@ ADDITIONS: Final = (
         kind="column",
         name="segments",
         statement="ALTER TABLE notifications ADD COLUMN segments INTEGER",
-        # Resets ``records.usage``: no existing record has been counted, and earlier records may
-        # have been purged, so it must look for a gap.
+        # Makes ``records.usage`` count the existing records from the start. Older records may have
+        # been purged uncounted, so it must also check whether its totals are incomplete.
         then=(
             "DELETE FROM usage_unsent",
             "DELETE FROM meta WHERE name IN ('usage_followed', 'usage_checked')",

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-# SQLite numbers rows only in a column that is declared INTEGER.
+# An auto-incrementing key. SQLite increments a column only if it is declared INTEGER.
 SERIAL: Final = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 
 

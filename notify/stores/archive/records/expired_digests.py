@@ -51,7 +51,7 @@ def unsent_items(
     query = select(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids))
     digests = (record_from_row(row) for row in connection.execute(query) if row.latest)
     expired = [*filter(lacks_its_items, digests)]
-    if expired and current_turn(connection):  # the items are in other partitions
+    if expired and current_turn(connection):  # this writer has locked only some of the ids
         raise NeedsAllPartitions
     return [item for each in expired for item in _failed_items(connection, each)]
 

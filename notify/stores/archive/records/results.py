@@ -46,7 +46,8 @@ _RECORDS: Final = NOTIFICATIONS.c
 _MOVE: Final = update(META).where(
     META.c.name == bindparam("cursor"), META.c.value == bindparam("old")
 )
-# For EXISTS, PostgreSQL may expect an early match, and read the whole table.
+# This counts instead of using EXISTS, for which PostgreSQL may expect an early match and choose to
+# scan the whole table.
 _COUNT_IN_RUNS: Final = CHANGED_IN_RUNS.with_only_columns(func.count()).scalar_subquery()
 _MOVE_IF_PLAIN: Final = _MOVE.where(_COUNT_IN_RUNS == 0)
 
@@ -97,9 +98,9 @@ def preview_results(
 
 
 def record_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> None:
-    """Has a run judged again if one of these dead letters says that its message's id was in use.
+    """Marks the runs whose messages failed because their ids were in use, to be judged again.
 
-    Such a message gets no record, so no other change would show its failure.
+    Such a message gets only a dead letter and no record, so no other change would show its failure.
     """
     conflicts = (each for each in letters if each.reason == Reason.CONFLICT)
     mark_runs_changed(connection, (each.labels for each in conflicts))
@@ -118,7 +119,10 @@ def mark_runs_changed(connection: Connection, messages: Iterable[Mapping[str, st
 
 
 def judge_again(connection: Connection, seqs: Sequence[int], keep_sent: float) -> None:
-    """Gives these records new change numbers, and stores their new results without callbacks."""
+    """Gives these records new change numbers, and stores their new results.
+
+    No callback tells the application of those results.
+    """
     numbers = _take_numbers(connection, len(seqs))
     rows = [{"seq": seq, "change": n} for seq, n in zip(seqs, numbers, strict=True)]
     update_rows(connection, NOTIFICATIONS, rows)

@@ -49,8 +49,8 @@ _EXACT_FIELDS: Final = (
     "channel",
     "template",
 )
-# The condition ``latest``, wrapped in an expression so that the planner cannot use the partial
-# indexes for lists. It is for queries that need another index.
+# True for the latest record of an id. The column is wrapped in an expression, so that the query
+# planner cannot choose the partial indexes that serve lists when another index is better.
 _LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
 _PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
 _BAD_CURSOR: Final = "must be what the previous page gave as next"
@@ -122,7 +122,7 @@ class RecordPage:
 
 
 def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
-    """Returns one page. Raises ``InvalidInput`` for a cursor that no page has given."""
+    """Returns one page. Raises ``InvalidInput`` for an invalid cursor."""
     if wanted.changed_after is not None:
         return _changes(connection, wanted)
     horizon = None
@@ -197,7 +197,8 @@ def _listing(wanted: RecordFilter) -> Listing:
     ]
     if wanted.clicked is not None:
         criteria.append(("clicked", wanted.clicked))
-    # No record has the number -1, so these positions lie just before all records of their time.
+    # A position is (``created_at``, ``seq``). With the ``seq`` -1, it lies just before all records
+    # of that time.
     since, until = ((micros(at), -1) if at else None for at in (wanted.since, wanted.until))
     return Listing(
         states=wanted.states or STATES,
@@ -211,7 +212,7 @@ def _listing(wanted: RecordFilter) -> Listing:
 
 
 def _select_newest(parts: Sequence[Select[Any]], limit: int) -> Select[Any]:
-    """Merges queries for positions, and selects the records at the newest of them."""
+    """Selects the newest records among those whose ``created_at`` and ``seq`` the parts select."""
     columns = NOTIFICATIONS.c
     merged = union_all(*(part.subquery().select() for part in parts)).subquery().c
     newest = select(merged.seq).order_by(merged.created_at.desc(), merged.seq.desc())

@@ -21,7 +21,8 @@ from notify.stores.archive.schema import META, NOTIFICATIONS, RECEIPTS
 
 _COLUMNS: Final = NOTIFICATIONS.c
 _COUNTER: Final = select(META.c.value).where(CHANGES)
-# The caller filters the states, so that no planner prefers an index that begins with the state.
+# The states are filtered in Python, because a condition on the state could make the query planner
+# prefer that column's index to the one on the change numbers.
 _PAGE: Final = select(
     *_COLUMNS["id", "generation", "channel", "provider", "route", "state", "reason", "code"],
     *_COLUMNS["sent_at", "changed_at", "recipient_key", "priority"],

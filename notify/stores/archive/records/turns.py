@@ -16,8 +16,8 @@ leaves nothing to clean up:
 
 A turn commits only if the counter has not passed its block. The numbers therefore still follow the
 order of the commits, and readers need not know about turns. So that this check rarely fails, a turn
-first waits for the turns with lower blocks. Only updating the sums for charts, and the commit
-itself, happen one turn at a time.
+first waits for the turns with lower blocks. Only updating the *sums* (the totals that charts show),
+and the commit itself, happen one turn at a time.
 """
 
 import random
@@ -39,7 +39,8 @@ _T = TypeVar("_T")
 # The size of a block. It exceeds the number of changes in the archiver's largest batch, even if a
 # receipt already waits for each record.
 _BLOCK: Final = 10_000
-# The block and the counter for a turn that needs no numbers. The counter has always passed it.
+# The (block, counter) of a turn that needs no numbers. The real counter is always past block -1, so
+# such a turn cannot commit a numbered change.
 _NO_BLOCK: Final = (-1, 0)
 _INFO: Final = "notify_turn"
 # An advisory lock's key is two numbers. The first distinguishes archives in one database. The

@@ -52,7 +52,7 @@ def restore_jobs(
 ) -> dict[str, Job]:
     """Returns the job that raises the counters, and the job that restores Redis.
 
-    ``require_standing`` raises if Redis belongs to another archive.
+    ``require_standing`` raises if this Redis is paired with a different archive database.
     """
     advancing = poller.job(
         lambda: advance_counters(stores), lambda poll: _has_changed(poll.archive.meta)

@@ -46,7 +46,7 @@ _SEARCHED: Final = 1000
 
 
 def answer_sequences(replies: Sequence[ReplyText], stores: Stores, end: EndSequence) -> None:
-    """Ends the sequences that these replies answer, for replies that no application receives.
+    """Ends the sequences that these replies answer. Use it for replies that are not forwarded.
 
     Raises ``StoreUnavailable``, so that the replies stay queued. A reply from a number that was
     never sent a step is handled even while Redis is down.

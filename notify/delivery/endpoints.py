@@ -130,8 +130,9 @@ class DeliveryPipeline(Pipeline):
     def receiver_of(self, notification: Notification) -> str | None:
         """Returns the name under which concurrency limits and pauses apply to the endpoint.
 
-        An endpoint shares the limits of its host, but is paused by itself. Its probes get a name of
-        their own, so that a pause of the endpoint does not hold them up.
+        An endpoint shares the limits of its host, but is paused separately from the host's other
+        endpoints. Its probes get a name of their own, so that a pause of the endpoint does not hold
+        them up.
         """
         receiver = self._receiver(notification)
         return f"{receiver}/probe" if receiver and is_probe(notification) else receiver

@@ -3,8 +3,8 @@
 The person's preferences were already checked when the workflow created the message. But while it
 was queued or waiting for a retry, they may have opted out or lost the address, their quiet hours
 may have begun, or their tenant (customer organization) may have changed its sender. The message's
-labels (``Conditions``) say which of these checks apply. ``verdict`` calls the functions here, and
-decides their order.
+labels (``Conditions``) say which of these checks apply. The module ``verdict`` calls the functions
+here, and decides their order.
 """
 
 from contextlib import suppress
@@ -39,7 +39,8 @@ def objection(
 ) -> PermanentFailure | None:
     """Returns why the person's preferences rule the message out, or None.
 
-    It is ruled out if its category, such as "newsletter", is switched off on its channel.
+    It is ruled out if its category, such as "newsletter", is switched off on its channel. If it is
+    off only because the category is not configured, the message fails as invalid.
     """
     name = InternalLabels(message.labels).category or ""
     optional = Conditions.of(message.labels).optional

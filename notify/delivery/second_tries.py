@@ -34,7 +34,7 @@ class SecondTryRule:
         self._providers = providers
 
     def is_possible(self, envelope: Envelope) -> bool:
-        """Whether the message gets a second try if one of several providers fails to deliver it."""
+        """Whether the message qualifies for a second try, and the channel has several providers."""
         return envelope.notification.priority in self._priorities and is_eligible(envelope)
 
     def after_acceptance(
@@ -66,7 +66,7 @@ class SecondTryRule:
         return {envelope.undelivered_by, *self._guessing(envelope.notification)}
 
     def _guessing(self, message: Notification) -> list[str]:
-        """Returns the providers that would have to guess the name of the vendor's template."""
+        """Returns the providers whose ``templates`` lack the message's ``provider_template``."""
         if message.provider_template is None:
             return []
         return [each.name for each in self._configured if lacks_template_entry(each, message)]

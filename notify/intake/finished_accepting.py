@@ -74,7 +74,7 @@ def accept_finished(
 
 
 def _per_token(email: FinishedEmail) -> int:
-    """Returns how many recipients one token of the rate limit pays for: one over SMTP."""
+    """Returns the recipients per token of the rate limit: one over SMTP, and more over HTTP."""
     return 1 if email.id is None else RECIPIENTS_PER_TOKEN
 
 
@@ -102,7 +102,7 @@ def _submit(
 
 
 def _keeps_from(key: ApiKey, settings: Settings) -> bool:
-    """Whether the email's From address becomes its sender, which needs a key that has senders.
+    """Whether the email's From address becomes its sender: only if the key allows some senders.
 
     A key that allows any sender, such as that of ``notify up``, counts only if the configuration
     allows some senders too.

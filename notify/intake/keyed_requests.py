@@ -69,7 +69,7 @@ def record_refusals(
     """Sets the ``error`` of each submission that fails the check of its tenant.
 
     Returns all submissions that were checked: those that had no error, or only a ``send_at`` in the
-    past.
+    past, which is no error if the request turns out to repeat an accepted one.
     """
     valid = [
         (each, each.notification)

@@ -29,7 +29,7 @@ class BatchContents:
         self._prefix = prefix
 
     def keep(self, batch: str, pages: Iterable[str]) -> None:
-        """Stores a batch's pages. Repeating the call, even concurrently, changes nothing."""
+        """Stores a batch's pages. Repeating the call, even concurrently, is harmless."""
         key = self._key(batch)
         for number, page in enumerate(pages):
             commands = Command[int]("HSET", key, number, page), Command[int]("EXPIRE", key, _KEPT)

@@ -1,9 +1,9 @@
 """Finds out whether notifications are cancelled, from Redis and the SQL archive together.
 
 A cancellation has a selector, such as "label team=sales", and covers the matching notifications
-that were accepted before it. It can be lifted again. Workers ask only Redis, where cancellations
-expire. Status lookups and the console use this module, which also finds the older ones in the
-archive.
+that were accepted before its cut-off time, which may be in the future. It can be lifted again.
+Workers ask only Redis, where cancellations expire. Status lookups and the console use this module,
+which also finds the older ones in the archive.
 
 A digest combines several notifications to one person, its items, and counts as cancelled when all
 its items are. All functions raise ``Unavailable`` if a store cannot be reached.
@@ -143,8 +143,9 @@ def _archived(archive: Database, selectors: Collection[str]) -> dict[str, _Archi
 def _combined(selector: str, changes: Sequence[Change]) -> Cancellation:
     """Merges the logged cancellations of one selector, since it was last lifted, into one.
 
-    The result is the latest cancellation. Its cut-off time is moved forward if necessary, so that
-    it also covers what each earlier one covered until it was replaced.
+    The result is the latest cancellation. Its cut-off time is moved forward if necessary, to
+    include what each earlier cancellation covered: the time up to its own cut-off or its
+    replacement, whichever came first.
     """
     newest_first = [*takewhile(lambda each: "entry" in each.set, reversed(changes))]
     latest = Cancellation.from_json(changes[-1].set["entry"], selector)

@@ -210,7 +210,7 @@ def _largest_gap(expression: str) -> timedelta:
         firings.append(after)
     for earlier, later in pairwise(firings):
         gap = max(gap, later - earlier)
-    # A frequent expression may rest on some days, which the firings above need not have reached.
+    # An expression that fires often may skip whole days that lie beyond the firings above.
     for days in range(366):
         day = _MONDAY + timedelta(days=days)
         gap = max(gap, (cron.next_after(expression, day, UTC) or day) - day)

@@ -2,7 +2,7 @@
 
 A digest collects a person's notifications (items) in Redis until it is due. Its only timer is a
 message that circulates through RabbitMQ's delay queues. Before a new item joins a digest, the
-router asks here whether that timer still exists, and opens a new digest if not.
+worker asks here whether that timer still exists, and opens a new digest if not.
 
 A false alarm only gives the person a second digest, while a missed loss would leave their new items
 in a digest that is never sent.

@@ -1,9 +1,10 @@
 """Digests: collects many notifications of one workflow, and sends them to their person as one.
 
-A run is one workflow sent to one person. If the workflow has a digest, the router passes the run to
-this module, and the run becomes an *item*: it joins the person's open digest, or opens one, and
-then ends. The digest is a run of its own. It waits until it is due and quiet hours are over, closes
-its list of items, and goes through the workflow's steps.
+A run is one workflow sent to one person. If the workflow has a digest, the router (the part of a
+worker that carries out workflows) passes the run to this module, and the run becomes an *item*: it
+joins the person's open digest, or opens one, and then ends. The digest is a run of its own. It
+waits until it is due and quiet hours are over, closes its list of items, and goes through the
+workflow's steps.
 
 Until then only Redis has the items, and a crash of Redis can lose its last two seconds of writes.
 So after a join or a close, the run waits until that write is ``SETTLED`` old by Redis's clock, and
@@ -11,8 +12,8 @@ only then acts on it. If the write has disappeared meanwhile, it is made again.
 
 Before each step, a digest drops the items that are no longer wanted. Items that are dropped before
 the first step are withdrawn, and their status becomes ``cancelled``. Items that are dropped later
-keep the status ``routed``, because an earlier message has shown them. Items that were read in the
-in-app inbox keep it too.
+keep the status ``routed``, because an earlier message has shown them. So do items that are dropped
+because the person has read them in the in-app inbox.
 
 If no single version of the template can render all items, the digest moves some of them to a second
 digest, called a part. That write must settle too.
@@ -146,7 +147,11 @@ class Digests:
                     self._ledger.withdraw(id, part, even_if_closed=True)
 
     def _predates_the_digest(self, evaluation: Evaluation) -> bool:
-        """Whether the run was accepted under another template version, and cannot be an item."""
+        """Whether the run was accepted under another template version, and cannot be an item.
+
+        It cannot if no version with a digest accepts its variables, or if it has an expiry or
+        attachments.
+        """
         if evaluation.run.template_version in (None, evaluation.template.version):
             return False
         fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
@@ -273,7 +278,7 @@ class Digests:
         replayed_at = envelope.first_queued if envelope.generation > 1 else None
         unwanted = unwanted_items(digest, evaluation.person, self._stores, replayed_at=replayed_at)
         if Reason.LEFT_TOPIC in unwanted.values() and self._ledger.restore.waiting:
-            # Redis has lost data, so wait until the subscriptions are restored.
+            # Redis has lost data, so wait until the topic subscriptions are restored.
             return Waiting(evaluation.now)
         has_begun = evaluation.state.current is not None
         removed = [id for id, reason in unwanted.items() if reason is not Reason.ALREADY_READ]
@@ -322,8 +327,9 @@ class Digests:
 def _leave_out(evaluation: Evaluation, digest: Digest, unwanted: Mapping[str, Reason]) -> set[str]:
     """Returns the ids of the items that a digest no longer shows, and updates the evaluation.
 
-    If no item remains, the digest takes no further step. It may still have to publish its current
-    step, so it keeps the items for that, and the workers drop those messages before sending.
+    If no item remains, the digest takes no further step. Its current step's messages may still have
+    to be published, so only the items that earlier steps left out are returned. The workers then
+    drop those messages before sending.
     """
     events = (event for step in evaluation.state.steps for event in step.history)
     earlier = {id for event in events for id in left_out_items(event)}
@@ -374,7 +380,8 @@ def _passed(run: Notification) -> dict[str, Any]:
 def _group(item: Notification, rule: DigestRule, by: Any, tenant: Tenant | None) -> str:
     """Returns the hash that groups items into the same digest.
 
-    Items share a digest if its messages would go the same way for each of them.
+    Items share a digest only if they agree in their person, workflow, digest rule and ``by`` value,
+    and in everything that decides where and how the digest's messages are sent.
     """
     route: dict[str, Any] = {
         "application": _application(item),

@@ -13,8 +13,8 @@ from notify.core.channels import PHONE_CHANNELS, has_phone_numbers
 # Each pattern has what precedes the optional digit, that digit, and what follows it.
 # ``stores.directory.person_scripts`` has them in Lua.
 _OPTIONAL_DIGITS: Final = (
-    # In Mexico and Argentina, ten digits identify a line of either type. Service numbers, such as
-    # 800, have one form.
+    # In Mexico and Argentina, the ten digits identify a line, whether mobile or fixed. Service
+    # numbers, such as 800, have one form.
     ("1", re.compile(r"(\+52)(1?)([2-9](?!00)[0-9]{9})")),
     ("9", re.compile(r"(\+54)(9?)((?:11|[23][0-9])[0-9]{8})")),
     # In Brazil, eight digits that begin with 2 to 5 are somebody else's landline.

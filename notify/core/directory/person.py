@@ -90,7 +90,7 @@ class Person:
     properties: Mapping[str, PropertyValue] = field(default_factory=dict, repr=False)
     addresses: Mapping[str, str] = field(default_factory=dict, repr=False)
     former_sms: str | None = field(default=None, repr=False, compare=False)
-    """A removed number for SMS that is still the WhatsApp number."""
+    """The person's removed SMS number, remembered for as long as it is their WhatsApp number."""
     devices: tuple[RegisteredDevice, ...] = ()
     language: str | None = None
     zone: str | None = None
@@ -141,7 +141,10 @@ class Person:
         return recipient in self.recipients(channel)
 
     def leaves_whatsapp(self, sms: str | None) -> bool:
-        """Whether this number for SMS means that the WhatsApp number is no longer the person's."""
+        """Whether changing the SMS number to ``sms`` gives up the WhatsApp number too.
+
+        It does if both numbers were the same phone, and ``sms`` is a different one.
+        """
         return leaves_whatsapp({FORMER_SMS: self.former_sms or "", **self.addresses}, sms)
 
     def overlaid(self, to: Mapping[str, Any] | None) -> Self:
@@ -165,7 +168,7 @@ class Person:
 def check_to(to: Any, prefix: str = "to.") -> dict[str, Any]:
     """Checks the syntax of a person's fields, and returns the non-empty fields as plain JSON.
 
-    Raises ``InvalidNotification`` for the field's name behind ``prefix``.
+    Raises ``InvalidNotification``, which names the field with ``prefix``, as in "to.email".
     """
     if to is None:
         return {}

@@ -94,7 +94,7 @@ def encode_kept(copies: Sequence[KeptCopy]) -> Message:
 
 
 def decode_kept(body: bytes) -> list[KeptCopy]:
-    """Decodes a message from ``encode_kept``. Raises ``MessageError``, which quotes nothing."""
+    """Decodes a message from ``encode_kept``. Its ``MessageError`` never quotes the message."""
     try:
         values = read_json(body)
         if values["v"] != VERSION:

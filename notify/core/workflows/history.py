@@ -89,7 +89,7 @@ class Cause(StrEnum):
 
 EXCLUDING_CAUSES: Final = (Cause.CONDITION, Cause.CHANNELS)
 """The causes for which a channel does not count towards a run's result. A run is judged as if its
-workflow lacked the channels that it passed over for these causes."""
+workflow lacked the channels that it skipped for these causes."""
 
 
 class HistoryEvent(NamedTuple):
@@ -251,7 +251,9 @@ def _with_always(events: list[HistoryEvent]) -> list[HistoryEvent]:
             later = [each for each in events[position + 1 :] if each.kind != HistoryKind.NOTE]
             is_inbox = event.channel == "inbox"
             endings = {each.cause for each in later if event.code in each.ids}
-            if is_inbox:  # a step without messages waits for the item, and names it
+            # A step that sends nothing may wait for an ``always`` inbox item to be read. Its ending
+            # names that item too.
+            if is_inbox:
                 endings -= {Cause.READ, Cause.NOT_READ}
             if not endings and any(is_inbox or each.kind != HistoryKind.MESSAGE for each in later):
                 events[position] = event._replace(step=ALWAYS)

@@ -1,8 +1,9 @@
 """Stores the callbacks that tell an application that a sequence was acknowledged or declined.
 
-A sequence is a workflow with timed steps, such as reminders, which a recipient can end by
-answering. That ending is written to the change log in Redis. The archiver process moves the log's
-changes to SQL, and in the same transaction it adds the webhook to the outbox of callbacks.
+A sequence is a series of timed notifications, such as reminders, which a recipient can end by
+answering. That ending is written to the change log, a stream in Redis. The archiver process moves
+the log's changes to SQL, and in the same transaction it adds the webhook to the outbox of
+callbacks.
 
 Other rows of the outbox are deleted with the record of their notification. A sequence has no
 record, so its rows have ids that no notification can have, and are purged here.
@@ -40,7 +41,8 @@ def insert_acknowledgements(
 ) -> None:
     """Stores a webhook for each sequence that these changes acknowledge or decline.
 
-    Call this before the changes are saved, because changes that the archive has are skipped.
+    Only events that the callback subscribes to are stored. Call this before the changes are saved,
+    because changes that the archive has are skipped.
     """
     rows = [
         {

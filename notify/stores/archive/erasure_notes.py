@@ -5,8 +5,9 @@ erasure can be applied again. ``notify recover`` rebuilds missing notes here.
 
 The archive's list of erasures has no such hashes, only *proofs*: slow, salted hashes of them. The
 change log in the archive does have the hashes of erased people and addresses, so computing the
-proof of each shows to which erasure it belongs. A rebuilt note cannot identify dead letters that
-had no channel, or that only mentioned the person. Functions raise ``StoreUnavailable``.
+proof of each shows to which erasure it belongs. A rebuilt note cannot identify the dead letters
+(archived, unsent messages) that had no channel, or that only mentioned the person. Functions raise
+``StoreUnavailable``.
 """
 
 import json

@@ -83,8 +83,9 @@ class Topology:
     def policies(self, version: tuple[int, ...]) -> tuple[Policy, ...]:
         """Returns the policies for a RabbitMQ of this ``version``, for example (4, 0, 5).
 
-        The archiver's queues must never drop a message. From 4.0 a quorum queue has a delivery
-        limit of 20 unless that is set to -1, a value that earlier versions do not know.
+        The archiver's queues, except the content queue, must never drop a message. From 4.0 a
+        quorum queue has a delivery limit of 20 unless that is set to -1, a value that earlier
+        versions do not know.
 
         From 4.3 a queue waits a minute before it redelivers what it handed out through a node that
         died; earlier versions do not wait. The policy shortens that wait. This is safe because a

@@ -17,8 +17,8 @@ claim also deletes the note, so notes take memory only for the backlog. A note i
 the callback, and the offset of the ``send_at``'s time zone if it has one. The notes that 0.2 has
 stored end after the priority, and those of 0.3 and 0.4 after the labels.
 
-The module also counts each sender's notifications that ``intake.fairness`` has moved to the bulk
-queues, so that the sender's burst delays nobody else.
+``intake.fairness`` moves a burst from one *sender* (an application, or one of its customers) to the
+slower bulk queues, so that it delays nobody else. This module counts what each sender has there.
 """
 
 import json
@@ -285,7 +285,7 @@ class Admissions:
         )
 
     def take_from_key(self, bucket: str, count: int, *, as_debt: bool = False) -> Allowance | None:
-        """Takes tokens from the bucket for an application's name and rate, such as "shop:100/m"."""
+        """Like ``take_tokens``, for a bucket whose name gives its rate, such as "shop:100/m"."""
         rate = bucket.partition(":")[2]
         return self.take_tokens(
             bucket, count, rate=parse_rate(rate), burst=burst_of(rate), as_debt=as_debt
@@ -308,7 +308,7 @@ class Admissions:
         uses = [getattr(each, "reply", IdUse.NEW) if answered else IdUse.NEW for each in commands]
 
         # For repeats, ask the main Redis what the script could not see: cancellations if the record
-        # is on a cluster, and lost descendants.
+        # is on a cluster, and whether a notification that this id has created was lost.
         cancellations: dict[int, Command[bool]] = {}
         losses: dict[int, Command[int]] = {}
         for n, use in enumerate(uses):

@@ -4,7 +4,7 @@ A digest collects several notifications for one person, its *items*, and is late
 message. Items that may share a digest form a *group*. A digest is open while it takes new items,
 and is closed before it is sent. It shows only its newest items, up to a limit.
 
-A digest has these keys below the prefix, which expire together:
+These are the keys below the prefix. All of them expire, and those with the same ID do so together:
 
     digest:ID            a hash that describes the digest
     digest-items:ID      the newest items' ids and variables, sorted by their creation time

@@ -70,8 +70,8 @@ class DigestItem(NamedTuple):
     version: str | None
     """The version of the template against which the item was checked, if known."""
     is_secret: bool = False
-    """Whether the item's content must not be kept, as for an urgent item replayed at a lower
-    priority."""
+    """Whether the item's content must not be archived: it is marked as secret, or it was urgent
+    before it was sent again at a lower priority."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -175,7 +175,7 @@ class DigestStore:
         return {id: each.reply for id, each in reads.items() if each.reply}
 
     def items(self, id: str) -> list[dict[str, Any]]:
-        """Returns the variables of a digest's items, oldest first."""
+        """Returns the variables of the items that a digest shows, oldest first."""
         return [each.variables for each in self.contents(id)]
 
     def spare_items(self, id: str) -> list[dict[str, Any]]:
@@ -206,7 +206,7 @@ class DigestStore:
         ]
 
     def member(self, id: str, item_id: str) -> Member | None:
-        """Returns an item's metadata, or None for an item that 0.3 has stored."""
+        """Returns an item's metadata, or None for an item that release 0.3 has stored."""
         return self._members(id, [item_id])[0]
 
     def members(self, id: str) -> Iterator[dict[str, Member]]:

@@ -1,8 +1,8 @@
 """Reports the condition of the ledger and its Redis servers, and checks the servers' settings.
 
 The ledger is the state of every notification. If Redis loses part of it, notifications can be sent
-twice. ``read_health`` reports lost keys, memory and replicas for the doctor, the metrics and the
-status commands. ``check_servers`` verifies that Redis persists its data and evicts nothing.
+twice. ``read_health`` reports lost keys, memory and replicas for ``notify doctor``, the metrics and
+the status commands. ``check_servers`` verifies that Redis persists its data and evicts nothing.
 
 The ledger is either on the main Redis ("home"), or divided into partitions on the shards of a
 cluster. Each partition has a *marker*, a hash that records since when no key has been lost.
@@ -126,7 +126,7 @@ def read_health(partitions: Partitions, replicas: int | None, report: LossReport
         markers |= found
         lacks = health.replicas < (replicas or 0)
         problem = _too_few(health.replicas, replicas or 0) if lacks else ""
-        # The report does not say which server has lost keys.
+        # ``report`` does not say which server has lost keys, so no shard is blamed for the loss.
         health = replace(health, report=replace(report, is_noticed=False))
         shards.append(replace(shard, health=health, problem=problem))
     whole = _server_health(partitions, home, [*markers.values()])
@@ -192,7 +192,8 @@ def check_servers(partitions: Partitions, needs: ServerNeeds) -> list[str]:
     if problems:
         return problems
     if not partitions.cluster:
-        partitions.run(home, scripts.READ_MARKER, [home.marker])  # Raises if it has moved.
+        # This raises if the ledger has been moved to a cluster.
+        partitions.run(home, scripts.READ_MARKER, [home.marker])
         return []
     shards, errors = partitions.by_shard(), []
     for name, (first, *_) in shards.items():

@@ -1,9 +1,9 @@
-"""Keeps information about the work queues in Redis that RabbitMQ does not report.
+"""Uses Redis to keep information about the work queues that RabbitMQ does not report.
 
 Workers record how old the last message from a queue was, why they have paused a queue, and whether
 their concurrency limits its rate. The metrics exporter records the size of the backlog. Status
-commands, the doctor and the console read these small values, called notes, to explain delays.
-Workers also record which delay queues hold a work queue's messages, for ``notify recover``.
+commands, ``notify doctor`` and the console read these small values, called notes, to explain
+delays. Workers also record which delay queues hold a work queue's messages, for ``notify recover``.
 """
 
 from collections.abc import Sequence
@@ -49,8 +49,8 @@ class QueueNotes(LedgerBase):
     def record_postponed(self, queue: str, delay_queue: str, seconds: int) -> None:
         """Records that a message of ``queue`` waits in a delay queue for ``seconds``.
 
-        This is for a message that no worker has claimed, and which therefore has no record in
-        Redis.
+        This is for a message that no worker has claimed (locked for sending), and which therefore
+        has no record in Redis.
         """
         key, kept = self._postponed(queue, delay_queue), seconds + LATE_RETURN.seconds
         self._redis.execute(Command[str]("SET", key, 1, "EX", kept))

@@ -11,10 +11,10 @@ it concerns. A provider's hash ``streaks`` has these fields:
 
     failures    the failures that no success with the same key has followed
     successes   the latest success for each key
-    latest      when the last of those failures was seen
+    latest      when the latest failure was seen
     cleared     when an operator last ended the streaks of receipts
 
-The hash is deleted thirty days after its last change.
+The hash is deleted thirty days after the last result was added.
 """
 
 from typing import Final
@@ -31,7 +31,8 @@ LAPSE: Final = 86_400_000_000
 
 # Needs ``scripts._PRELUDE``. The scripts call ``add_results`` to merge a process's report,
 # ``read_results`` to read the lines, and ``clear_streaks`` to delete failures. Times are
-# microseconds.
+# microseconds. A result's ``source`` is the first letter of its key: "a" for an attempt, or "r" for
+# a receipt.
 STREAK_FUNCTIONS: Final = (
     f"""
 local LAPSE, LONGEST_LAG, MOST_SUCCESSES = {LAPSE}, {LONGEST_LAG}, {MOST_SUCCESSES}

@@ -43,7 +43,8 @@ def convert(connection: sa.Connection) -> None:
 
 def _convert_batches() -> None:
     op.add_column("batches", sa.Column("corrections", sa.Text))
-    # These states meant that RabbitMQ had every row, not that every row was delivered.
+    # A batch sends one notification for each row of a file. These states meant that RabbitMQ had
+    # every row, not that every row was delivered.
     op.execute(
         "UPDATE batches SET state = 'published'"
         " WHERE state IN ('finished', 'finished with failures')"
@@ -76,7 +77,7 @@ def _convert_firings(connection: sa.Connection) -> None:
 
 
 def _convert_replays(connection: sa.Connection) -> None:
-    """Merges each replay's row of ``replay_runs`` into the row of its batch."""
+    """Merges each replay (a resending of dead letters) from ``replay_runs`` into its batch."""
     for run in connection.execute(sa.text("SELECT * FROM replay_runs")).all():
         terms = json.loads(run.terms) | {"breaker_closed": False, "cancelled": False}
         terms["edits"] = {name: terms.pop(name) for name in ("provider", "expires_in")}
@@ -93,7 +94,7 @@ def _convert_replays(connection: sa.Connection) -> None:
 
 
 def _detach_single_replays() -> None:
-    """Removes the foreign key of ``replays``, which would keep its letters from being purged."""
+    """Removes the foreign key of ``replays``, which would block the purge of dead letters."""
     op.execute("CREATE TABLE converting AS SELECT * FROM replays")
     op.drop_table("replays")
     op.create_table(

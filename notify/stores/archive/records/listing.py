@@ -35,7 +35,7 @@ from notify.core.lifecycle.status import SENT_STATES
 from notify.stores.archive.schema import NOTIFICATION_LABELS, NOTIFICATIONS
 
 ListPosition = tuple[int, int]
-"""A record's place in a list: its ``created_at`` and ``seq``. Lists are in descending order."""
+"""A record's place in a list: its ``created_at`` and row number. Lists are in descending order."""
 Criterion = tuple[str, Any]
 """A filter: the name of an indexed column (or "label" or "clicked"), and the required value."""
 

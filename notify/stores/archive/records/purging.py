@@ -4,10 +4,10 @@ The archiver process runs this regularly. It deletes a page of records at a time
 transactions; ``RecordStore.purge`` says which old records are kept.
 
 On PostgreSQL, several archivers (``writers``) may purge at once. A large backlog is then divided
-into *shares*, by ``seq`` modulo the number of writers, and each page takes about one transaction
-for each writer. A purge leases a share for each page, so simultaneous purges do not repeat each
-other's work, and a purge that runs alone works through all shares. If a purge dies, its share may
-have to wait for the next purge. Functions raise ``StoreUnavailable``.
+into *shares*, by the row number ``seq`` modulo the number of writers. A purge leases a share for
+each page, so simultaneous purges do not repeat each other's work, and a purge that runs alone works
+through all shares. If a purge dies, its share may have to wait for the next purge. Functions raise
+``StoreUnavailable``.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -58,7 +58,8 @@ def purge_records(
 ) -> int:
     """Deletes the records that last changed before this time, and returns their number.
 
-    Old sums for charts are deleted too. The purge ends early if ``stop`` returns true after a page.
+    Old activity counts, which the charts use, are deleted too. The purge ends early if ``stop``
+    returns true after a page.
     """
     with archive.writing() as connection:
         purge_sums(connection, before)
@@ -124,7 +125,10 @@ def _read_page(archive: Database, page: Select[Any]) -> Sequence[Any]:
 
 
 def _delete_unchanged(archive: Database, ids: Sequence[str], before: datetime, writers: int) -> int:
-    """Deletes the records of these ids, except any that have changed since ``before``."""
+    """Deletes the records of these ids, except any that have changed since ``before``.
+
+    With several writers, it takes about one transaction for each, to leave room for the others.
+    """
     unchanged = _RECORDS.changed_at < micros(before)
     if writers == 1:
         with archive.writing() as connection:

@@ -49,7 +49,7 @@ _EVENTS: Final = {str(each): each for each in (*Result, *State)}
 
 
 class RecordStore(Database):
-    """Adds, finds and purges records. Every method raises ``StoreUnavailable``."""
+    """Adds, finds and purges records. Methods raise ``StoreUnavailable``."""
 
     def add(self, records: Iterable[NotificationRecord]) -> int:
         """Saves the records in one transaction, and returns how many were new or had advanced."""
@@ -213,11 +213,11 @@ class RecordStore(Database):
             return find_records(connection, wanted)
 
     def activity(self, since: datetime, until: datetime) -> list[ActivityCount]:
-        """Returns the counts for each quarter hour that overlaps this period, oldest first."""
+        """Like ``activity_by_period``, for each quarter hour that overlaps this period."""
         return self.activity_by_period(sums.quarters(since, until))
 
     def activity_by_period(self, periods: Periods) -> list[ActivityCount]:
-        """Returns the counts of each period, oldest first."""
+        """Returns how many notifications reached each state in each period, oldest first."""
         with self.reading() as connection:
             return sums.read_activity(connection, periods)
 
@@ -239,7 +239,10 @@ class RecordStore(Database):
             return sums.read_deliveries(connection, periods)
 
     def recent_prefixes(self) -> dict[str, int]:
-        """Returns the prefixes of recent ids, each with a measure of its use, the busiest first."""
+        """Returns the prefixes of recent ids, such as applications' names, the busiest first.
+
+        Each has its count in a sample of the latest activity.
+        """
         with self.reading() as connection:
             return sums.recent_prefixes(connection)
 
@@ -248,10 +251,10 @@ class RecordStore(Database):
     ) -> int:
         """Deletes the records that last changed before that time, and returns their number.
 
-        An id is kept as long as it has a dead letter, which would otherwise look as if it had never
-        been sent again. A workflow run that was collected into a digest (a combined message) is
-        kept while that digest has a dead letter or an inbox item, and for a limited time while it
-        has no outcome.
+        An id is kept as long as it has a dead letter (an archived, unsent message), because only
+        the records show whether that letter was sent again. A workflow run that was collected into
+        a digest (a combined message) is kept while that digest has a dead letter or an inbox item,
+        and for a limited time while it has no outcome.
 
         ``stop`` is called between two transactions: it may sleep, and ends the purge by returning
         true. On PostgreSQL, up to ``writers`` simultaneous purges divide the records among

@@ -52,8 +52,9 @@ _CLOCK_MARGIN: Final = timedelta(seconds=30)
 class ChangeKeeper:
     """Moves changes from Redis's log to the archive, and writes back what Redis has lost.
 
-    Several keepers may run at once. Pass ``archiver=False`` in a one-off command, so that Redis
-    does not count on it to restore a later loss. Methods raise ``Unavailable``.
+    Several keepers may run at once. ``archiver=True`` notes in Redis that an archiver has run, so
+    that workers wait for it after a later loss. A one-off command passes False. Methods raise
+    ``Unavailable``.
     """
 
     def __init__(self, redis: ChangeSync, archive: Database, *, archiver: bool) -> None:
@@ -145,9 +146,9 @@ class Copier:
     """Compares Redis with the archive, a page at a time, and logs what differs as a change.
 
     A full pass runs at the start and once a day. It reads all suppressions, the marks that record
-    erasures of personal data, and the modes that operators have set for providers. It also repairs
-    the lists of tenants and subscriptions. The passes in between read only the recent suppressions
-    and the archived modes.
+    erasures of personal data, and the modes that operators have set for providers. It also rebuilds
+    derived keys, such as the lists of tenants and subscriptions. The passes in between read only
+    the recent suppressions, and the providers' modes that the archive has.
     """
 
     def __init__(
@@ -204,9 +205,9 @@ class Copier:
         self._compared_until = began - _CLOCK_MARGIN
 
     def _reindex(self) -> Iterator[list[str]]:
-        """Repairs Redis's lists of the archived subjects, and yields an empty page after each step.
+        """Rebuilds the archived subjects' derived keys in Redis, and yields after each page.
 
-        The pages are empty because these subjects need no comparison.
+        It yields empty lists, because these subjects need no comparison.
         """
         for family in INDEXED:
             for subjects in self._archived(family):

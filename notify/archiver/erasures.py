@@ -70,7 +70,7 @@ class LateLetters:
         """Erases a letter that went to somebody else but is about a person who has been erased.
 
         Such a letter is a step of a sequence, such as an escalation to a colleague. It is erased if
-        it is older than the erasure of ``about``, the sequence's first person.
+        it is older than the erasure of ``about``, the person for whom the sequence was started.
         """
         for row in self._stores.dead_letters.get(head.seq):
             if about.erased_since(row.letter.created_at):

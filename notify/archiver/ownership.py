@@ -34,7 +34,10 @@ class AdmissionFacts:
     has_seen_outage: bool = False
     """Whether Redis was unavailable meanwhile, so that other archivers' notes may have expired."""
     position: int = 0
-    """The last archived change that Redis has. It matters only if Redis names no archive."""
+    """The number of the last change that an archive has saved, according to Redis.
+
+    It matters only if Redis names no archive.
+    """
     has_lost: bool = False
     """Whether a loss of data is noted in Redis. It matters only if Redis names no archive."""
 

@@ -36,7 +36,7 @@ Raises ``LedgerUnavailable``.
 def carry_out_reply(
     reply: Reply, suppressions: SuppressionList, records: RecordStore, with_tenant: WithTenant
 ) -> None:
-    """Applies a STOP or START to the suppression list, and adds a STOP's callback to the outbox.
+    """Applies a STOP or START to the suppression list, and queues the callback for a STOP.
 
     The API has usually applied the reply already, but it skips that step if Redis is down. Safe to
     repeat. Raises ``StoreUnavailable``, so that the reply stays in RabbitMQ.

@@ -1,10 +1,10 @@
 """The archiver's job that forwards people's SMS replies to applications, as webhooks (callbacks).
 
 The job reads replies from a RabbitMQ queue, finds the SMS that each one answers, and publishes a
-callback for the workers to send. A reply is acknowledged once RabbitMQ has confirmed its callback.
-No outbox table is used, so a reply's text reaches the SQL archive only if its callback becomes a
-dead letter. If the reply answers a sequence (a series of timed notifications, such as reminders),
-the sequence is ended before the callback is published.
+callback for the workers to send. A reply leaves its queue once RabbitMQ has confirmed its callback.
+The callback is not stored in SQL first, so a reply's text reaches the SQL archive only if its
+callback becomes a dead letter. If the reply answers a sequence (a series of timed notifications,
+such as reminders), the sequence is ended before the callback is published.
 """
 
 import logging
@@ -72,7 +72,7 @@ def reply_jobs(
 
 
 class ReplyRelay:
-    """Publishes a callback for each reply, unless the sender's data has been erased meanwhile."""
+    """Publishes a callback for each reply, unless its author's data has been erased meanwhile."""
 
     def __init__(
         self, stores: Stores, metrics: ArchiverMetrics, end: EndSequence | None = None

@@ -7,8 +7,8 @@ arrive. Results are kept by route (a sender and a destination country or domain)
 
 The job reads the archive's records in the order of their changes, because a receipt may be matched
 to its record long after it came. A minute later it reviews the same range, to find the records that
-no receipt has changed since. On a route that does not report deliveries, a phone message is then
-assumed to have arrived.
+no receipt has changed since. On a route where no receipt confirms deliveries, a message to a phone
+number is then assumed to have arrived.
 
 The job keeps only its reading positions in memory. Losing them is harmless: a result may be
 reported twice, and later messages make up for a missed one.
@@ -108,7 +108,7 @@ class ReceiptResults:
                     result = _judge_silence(each, reports_deliveries, now, has_interim=has_interim)
             if isinstance(result, Success):
                 results[account].succeed(route, result, of_receipts=True)
-            # Count only a message's first send, since a later one has failed before.
+            # Do not count a resend: a message that has failed before may itself be at fault.
             elif result and each.generation == 1:
                 results[account].fail(_failure(each, result, route))
         for account, own in results.items():

@@ -44,8 +44,8 @@ class UsageCounter:
             self._gaps_due = self._clock() + _GAP_INTERVAL
         if not has_uncounted(meta := read_meta(stores.database)):
             return False
-        # Add the names of API keys that Redis has seen in use. Only the API reloads the file of
-        # keys, and the archiver's container may not have that file at all.
+        # Usage is counted by application, which is the name of an API key. Include the names that
+        # Redis has seen in use, because the archiver's file of keys may be outdated or missing.
         names = self._key_uses.names().union(key.name for key in stores.settings.api_keys.values())
         return count_usage(stores.database, names, meta[LAST_RECORD])
 

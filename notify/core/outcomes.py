@@ -105,7 +105,8 @@ class FaultScope(StrEnum):
 
     OUTAGE = "outage"
     """The provider did not consider the message: no connection, a server error, a refused login or
-    a blocked server. It always counts."""
+    a blocked server. It counts at every attempt, unless it is a rate limit or
+    ``may_be_provoked``."""
     MESSAGE = "message"
     """The failure can depend on the message: on its destination, or on a sender or template that
     the request or the tenant chose. It never counts."""
@@ -132,8 +133,9 @@ class Accepted:
     """A provider took responsibility for the message.
 
     ``parts`` is the number of parts of an SMS, if the provider reports on each of them.
-    ``left_out`` has the copies of an email that the provider did not accept. ``losses`` says what a
-    finished email has lost in its conversion. ``segments`` is what the provider bills for an SMS.
+    ``left_out`` has the ``cc`` and ``bcc`` addresses that the provider did not accept. ``losses``
+    says what a complete MIME email has lost in its conversion to the provider's format.
+    ``segments`` is what the provider bills for an SMS.
     """
 
     provider: str
@@ -178,17 +180,19 @@ class DeliveryFailure(Exception):
     """Whether this is a rate limit even without ``slow_down``, such as one on a single recipient.
     It uses up no retry, and delays only this notification."""
     is_blocked = False
-    """Whether the provider withheld the message on purpose, as for suspected fraud. That says
-    nothing against the provider, and no other may get around it."""
+    """Whether the provider withheld the message on purpose, as for suspected fraud. The provider is
+    then not at fault, and no other provider may be tried."""
     offered = True
     """False if the message was certainly not handed to the provider, as after a refused login."""
     unlisted_status: int | None = None
-    """The HTTP status of a response for which the profile has no rule."""
+    """The HTTP status of a response for which the provider's profile (API description) has no
+    rule."""
     is_unlisted = False
     """Whether no rule explains the response, so that its reason is only a guess."""
     may_be_provoked = False
-    """Whether this is a server error that one message can cause, and that certainly sent nothing:
-    an HTTP 5xx, or SMTP's 4xx from RCPT on. Only first attempts then count for the breaker."""
+    """Whether this is a server error that the message itself may have caused, and after which
+    nothing was sent: an HTTP 5xx, or an SMTP 4xx in reply to RCPT or a later command. Only first
+    attempts then count for the breaker."""
     at_recipient = False
     """Whether such an error was the reply to RCPT, where it may concern one domain."""
     gone_since_ms: int | None = None
@@ -284,7 +288,7 @@ class CannotSend(PermanentFailure):
 
 
 class LeftToOthers(CannotSend):
-    """This provider would have to convert a MIME email and lose a part of it, unlike ``others``."""
+    """This provider would lose a part of a MIME email, which the providers in ``others`` keep."""
 
     others: frozenset[str] = frozenset()
 
@@ -370,7 +374,7 @@ MINIMUM_DELAY: Final = {Reason.GREYLISTED: 300.0}
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RetryPolicy:
-    """Exponential backoff with a horizon; all times in seconds.
+    """Exponential backoff with a time limit; all times in seconds.
 
     The n-th retry waits ``first * factor ** (n - 1)``, at most ``cap``, spread by
     ``jitter`` (0.2 is plus or minus a fifth). No attempt starts later than
@@ -472,7 +476,7 @@ def decide(
     retries_used_up = (
         not limited and policy.max_retries is not None and attempt > policy.max_retries
     )
-    # Subtracted, not added: a foreign message may claim a first_queued at the end of time.
+    # Subtract, because adding to a publisher's ``first_queued`` could overflow the date.
     too_late = next_attempt - first_queued > timedelta(seconds=policy.give_up_after)
     if retries_used_up or too_late:
         return Dead(reason=Reason.RETRIES_EXHAUSTED, detail=f"last: {outcome.reason}")

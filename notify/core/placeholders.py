@@ -29,11 +29,11 @@ def read_address(address: str) -> tuple[str, str] | None:
 
 
 def callback_host(name: str) -> str:
-    """The host that stands for an application in the recipient of its callbacks.
+    """Returns the placeholder host for the callbacks to the application ``name``.
 
-    The worker puts the configured URL in its place, so a retry or a replay follows an application
-    that has moved. No host in ``.invalid`` exists (RFC 6761), so a worker that does not know the
-    name cannot post the event unsigned.
+    The worker replaces it with the configured URL at each attempt, so a retry uses the new URL if
+    that has changed. A worker whose configuration lacks the application cannot sign the callback,
+    and cannot send it unsigned either, because no host in ``.invalid`` exists (RFC 6761).
     """
     return f"{name}.callback.invalid"
 
@@ -58,9 +58,9 @@ def url_reserved_for(url: str) -> str | None:
 
 
 def url_in_words(url: str) -> str | None:
-    """Returns a readable name for a placeholder URL, which may be masked.
+    """Returns a readable name for a placeholder URL, or None for any other recipient.
 
-    None for any other recipient.
+    The URL may have been masked, with asterisks in place of the tenant.
     """
     host, _, path = url.removeprefix("https://").partition("/")
     if not url.startswith("https://"):

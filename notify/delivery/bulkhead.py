@@ -30,8 +30,8 @@ from notify.stores.limits.limits import server_of
 
 # A response within this many seconds is quick. No delivery waits longer than that for a slot.
 QUICK: Final = 1.0
-# A full limit counts as stuck if no send has begun under it for this many seconds, unless the host
-# usually takes that long to respond.
+# The sends that have used up a limit count as stuck if none has begun for this many seconds, unless
+# the host usually takes that long to respond.
 _STUCK_AFTER: Final = 0.4
 # While slow sends are at their limit, a URL counts as quick only if it has responded within this
 # many seconds.
@@ -252,7 +252,11 @@ class Bulkhead:
         return Responsiveness.QUICK
 
     def _full_since(self, receiver: ReceiverStats, responsiveness: Responsiveness) -> float | None:
-        """Returns None if the URL may take a slot, or else when the full limit last moved."""
+        """Returns None if the URL may take a slot, or else the time of the last progress.
+
+        That is when a send last began under the limit that is used up. For the URL's own limit, it
+        is ``last_heard``.
+        """
         if receiver.sending >= receiver.share:
             return receiver.last_heard
         host = receiver.host

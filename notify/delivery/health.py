@@ -105,7 +105,8 @@ def _strikes_any_route(failure: DeliveryFailure, evidence: FailureKind) -> bool:
 class ProviderHealth:
     """The modes, breakers, streaks and daily caps of a channel's providers, across all workers.
 
-    Thread-safe. ``owner`` names this worker; ``lease`` is longer than any send, in seconds.
+    Thread-safe. ``owner`` names this worker; ``lease`` is the seconds after which a trial permit
+    expires, and must be longer than any send.
     """
 
     def __init__(
@@ -194,12 +195,14 @@ class ProviderHealth:
         self._derive_statuses()
 
     def record(self, reservation: Reservation, outcome: Outcome, seconds: float) -> None:
-        """Counts a send for the next report. A breaker's trial or bypass is reported at once."""
+        """Counts a send for the next report.
+
+        A trial send, or an urgent send that has bypassed an open breaker, is reported at once.
+        """
         name, is_sent = reservation.name, isinstance(outcome, Accepted)
         result = breaker_result(outcome, reservation.first_attempt)
         failed, refused = result != "ok", result in ("refused", "error")
-        # Retries that are refused again may be at fault themselves, so they do not count for the
-        # breaker.
+        # A refused retry does not count for the breaker, because the message may be at fault.
         is_evidence = reservation.first_attempt or not refused
         with self._samples_lock:
             sample = self._samples[name]
@@ -267,7 +270,8 @@ class ProviderHealth:
     ) -> None:
         """Adds the failure of a tenant's own account to the provider's streak.
 
-        Failures with the same ``name`` count as one, and any success at the provider ends the
+        A tenant is a customer organization. ``name`` identifies the failure's source, normally the
+        tenant. Failures with the same name count as one, and any success at the provider ends the
         streak.
         """
         assert reservation.route is not None

@@ -72,7 +72,8 @@ def subscriptions_read(
 ) -> Command[dict[str, datetime]] | None:
     """Returns the command that reads when a person subscribed to a broadcast's topics.
 
-    Returns None unless the notification came through topics. ``person`` is the hash of the id.
+    Returns None unless the notification came through topics. ``person`` is the hash of the person's
+    id.
     """
     if "topics" not in notification.via:
         return None

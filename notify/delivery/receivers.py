@@ -32,7 +32,7 @@ class Suppressed(Exception):
 
 
 class ReceiverBusy(Exception):
-    """The receiver is paused or has no free slot. The notification may return after ``seconds``."""
+    """The receiver is paused or has no free slot. The send is postponed by ``seconds``."""
 
     def __init__(self, reason: Handled, seconds: float) -> None:
         super().__init__(reason)
@@ -50,9 +50,10 @@ class ReceiverReservation:
 
 
 class Receivers:
-    """Admits the sends of one queue to receivers. Thread-safe.
+    """Decides when the sends of one queue may go to their receivers. Thread-safe.
 
-    ``concurrency`` is the queue's; ``lease`` is longer than any send, in seconds.
+    ``concurrency`` is the queue's number of concurrent sends. ``lease`` is the seconds after which
+    a permit expires, and must be longer than any send.
     """
 
     def __init__(self, limits: Limits, *, concurrency: int, lease: float) -> None:

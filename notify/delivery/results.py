@@ -20,7 +20,8 @@ class Handled(StrEnum):
     UNKNOWN = "unknown"
     SKIPPED = "skipped"
     ROUTED = "routed"
-    # The next step was published without a send: a wait, a dead letter, or a corrected copy.
+    # The next step was published without a send: a wait, a dead letter (the message is given up),
+    # or a copy that is backdated to the time of its lost original.
     WAITING = "waiting"
     DELAY = "delay"
     DEAD = "dead"
@@ -31,7 +32,7 @@ class Handled(StrEnum):
     RECEIVER_PAUSED = "receiver held"
     RECEIVER_SLOW = "receiver slow"
     BUSY = "busy"
-    ON_HOLD = "awaiting consent"  # a public label of the metrics
+    ON_HOLD = "awaiting consent"  # Redis has lost data, such as opt-outs, and is being restored
     SHARD_UNAVAILABLE = "shard unavailable"
     NOT_VERIFIED = "not verified"
     # A child process has handled the message, because it may have crashed a worker before.

@@ -73,16 +73,16 @@ class RunPipeline(EvaluatingPipeline):
             return claimed
         try:
             return self._evaluate_and_record(claimed, reads, is_new)
-        # Mark the message as redelivered, because its history may lack a message that was
-        # published.
+        # Requeue the run marked as redelivered, because it may have published a message that is not
+        # in its history yet.
         except (Requeue, ClaimEnded) as reason:
             raise RequeueMarked(str(reason)) from reason
 
     def _evaluate_and_record(self, claimed: ClaimedMessage, reads: Reads, is_new: bool) -> Handled:
         envelope, claim, reservation, facts = claimed
         self.release(reservation)
-        # The message looked new, but the run has been evaluated before, so read its steps and
-        # history.
+        # The envelope says first attempt, but the claim shows that the run has been evaluated
+        # before. So read its steps and history, which are skipped for a new run.
         if is_new and not claim.attempt == claim.generation == 1:
             reads = self.until_durable(partial(self.router.read, envelope.notification))
             facts = replace(facts, person=reads.person, tenant=reads.tenant, history=reads.history)

@@ -18,8 +18,9 @@ def check_device(address: str, settings: Settings) -> None:
 
     The address must already have a valid syntax.
     """
-    # A browser's push address has a URL, and sends to a failing URL are paused for push and
-    # webhooks alike. Using a callback's URL here could therefore delay that callback.
+    # A browser's push address contains a URL, and a failing URL is paused for push and webhooks
+    # alike. So refuse the URLs of callbacks (status reports to applications), which a failed push
+    # could otherwise delay.
     if is_callback_url(canonical("push", address)):
         raise InvalidNotification("recipient", "is reserved for callbacks")
     channel = settings.channels.get("push")

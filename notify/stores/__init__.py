@@ -1,6 +1,6 @@
 """All stored state: the queues in RabbitMQ, the data in Redis, and the archive (the SQL database).
 
-Each package imports only from those before it:
+Each package imports only from those listed above it:
 
 ``broker``, ``redis``
     the connections to RabbitMQ and Redis

@@ -49,7 +49,8 @@ class PeopleAudience:
     def page(self, after: str, limit: int, due: datetime) -> AudiencePage:
         """Returns up to ``limit`` members whose keys follow ``after``.
 
-        Subscriptions made after ``due``, the time at which the broadcast was due, do not count.
+        Subscriptions made after ``due``, the time at which the broadcast was due, do not count. An
+        excluded person is listed too, but without the function that builds a run.
         """
         # Read from each topic in proportion to its size. Hashes are spread evenly, so each list
         # then ends at about the same key.

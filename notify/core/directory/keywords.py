@@ -15,8 +15,8 @@ from notify.core.text.normal_forms import normalized
 # These stop words count only as the whole reply. "Please cancel" is more likely about an
 # appointment than about all SMS.
 _ONLY_ALONE: Final = ("CANCEL", "END")
-# These are no keywords on a button. The sender chooses a button's label, so they answer the
-# message's question: "Cancel" a visit, "Revoke" a login, or "Start" a survey.
+# These words do not count as keywords on a button. The sender chooses a button's label, so they
+# answer the message's question: "Cancel" a visit, "Revoke" a login, or "Start" a survey.
 _NOT_ON_BUTTONS: Final = (*_ONLY_ALONE, "QUIT", "REVOKE", "START")
 _COURTESY: Final = (
     *("PLEASE", "PLS", "PLZ", "KINDLY", "SORRY", "HI", "HELLO", "CHEERS"),
@@ -37,7 +37,8 @@ _COURTESY_IN_ANSWERS: Final = (
     *("GRACIAS", "MUCHAS GRACIAS", "POR FAVOR", "HOLA", "GRAZIE", "PER FAVORE", "CIAO"),
     *("OBRIGADO", "OBRIGADA", "BEDANKT", "DANK JE", "DANK U", "GRAAG"),
 )
-# Words that may qualify an answer. After a dash, they are not taken for the name in a signature.
+# Words that may qualify an answer, as in "Yes -- Maybe". After a dash they are not taken for a
+# signature, as the name in "Yes -- Anna" is.
 _RESERVATIONS: Final = frozenset(
     (
         *("NO", "NOT", "CANNOT", "BUT", "MAYBE", "PROBABLY", "LATE", "LATER", "TOMORROW"),
@@ -104,7 +105,7 @@ def is_answer(text: str, words: Collection[str]) -> bool:
     if any(map(_casts_doubt, text)) or _FROWN.search(text):
         return False
     forms = [keyword_form(text)]
-    # A dash may also begin a reservation, so only a name counts after it.
+    # The text after a dash may qualify the answer, so it is ignored only if it is a name.
     if (start := _SIGNATURE.search(text)) and (
         start[0][0].isalpha() or _is_name(text[start.end() :])
     ):

@@ -49,7 +49,8 @@ def largest_fitting(least: int, most: int, make: Callable[[int], _T]) -> _T:
 def shortened(text: str, length: int) -> str:
     """Cuts a text to at most ``length`` characters and adds an ellipsis, unless it is short enough.
 
-    The cut is never inside a link, a word, a code, or a character with its accents.
+    The cut is never inside a link, or between a character and its accents. Nor is it inside a word
+    or a code, unless that has ``_LONGEST_WORD`` characters or more.
     """
     if length >= len(text):
         return text

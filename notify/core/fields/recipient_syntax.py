@@ -145,7 +145,8 @@ def _without_national_zero(plain: str) -> str:
     if before.lstrip("0") not in _WITH_ZERO:
         return f"{plain[: zero.start()]} {plain[zero.end() :]}"
     if plain[zero.end() :].strip().startswith("3"):
-        # A mobile number, which has no zero, or one of the areas that begin with 03.
+        # This may be a mobile number, which has no zero, or a landline whose area code begins with
+        # 03.
         raise _invalid("can be read in two ways: write it without (0)")
     return plain
 
@@ -317,7 +318,7 @@ def person_id_problem(id: str) -> str | None:
             return "must be a person's id without control characters or line breaks"
         if _SURROGATE.search(id):
             return "must be a person's id in valid Unicode, without an unpaired surrogate"
-    # Such an id looks like that of another person, and becomes it wherever it is trimmed.
+    # Such an id looks like that of another person, and would be taken for it after trimming.
     if trim(id) != id and trim(stem := _MODIFIERS.sub("", id)) != stem:
         return "must be a person's id without a space or an invisible character at either end"
     return None

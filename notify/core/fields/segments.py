@@ -42,7 +42,8 @@ class Segments:
     def problem(self, limit: int) -> str:
         """Explains why the text needs more than ``limit`` segments; "" if it does not.
 
-        The explanation may be logged, so it names signs but only counts letters, which are content.
+        The explanation may be logged, so of the characters that force UCS-2 it names only
+        punctuation and symbols. Letters could reveal the content, and are merely counted.
         """
         if self.segments <= limit:
             return ""
@@ -93,7 +94,7 @@ def count(text: str) -> Segments:
 
 
 def number_of_segments(text: str) -> int:
-    """Like ``count``, but quick for a short text without special characters."""
+    """Returns ``count(text).segments``, quickly for a short text without special characters."""
     return 1 if len(text) <= 160 and _BASIC.issuperset(text) else count(text).segments
 
 
@@ -157,9 +158,9 @@ class PreparedText:
 def prepare_text(text: str, *, transliterate: bool) -> PreparedText:
     """Rewrites a text with fewer units if possible, and never with more segments.
 
-    First letters are composed with their marks (NFC). With ``transliterate`` typographic characters
-    are then replaced by plain ones, but only if the whole text becomes GSM 7-bit: a text in another
-    script stays unchanged.
+    It first combines letters with their accents (NFC). With ``transliterate``, typographic
+    characters are then replaced by plain ones, but only if the whole text becomes GSM 7-bit: a text
+    in another script stays unchanged.
     """
     plain = _composed(text)
     if not transliterate or not plain.segments.forced_by:

@@ -102,7 +102,8 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
     notification last can report a failure.
 
     A long SMS is delivered when all its parts are, so ``receipts`` must include the earlier
-    receipts of its parts. If their number is unknown, the first part counts until another fails.
+    receipts of its parts. If the number of parts is unknown, the SMS counts as delivered once one
+    part is, until another part fails.
     """
     arrived: dict[str, set[str]] = defaultdict(set)  # the delivered parts, by provider
     own = (each for each in receipts if is_of_recipient(each, record))
@@ -224,7 +225,10 @@ def whom_to_suppress(
 
 
 def is_complaint(receipt: DeliveryReceipt) -> bool:
-    """Whether a receipt is a new spam complaint, unlike an unsubscribe or a STOP from a phone."""
+    """Whether a receipt is a spam complaint about this message.
+
+    An unsubscribe, a STOP from a phone, and a refusal because of an earlier opt-out are not.
+    """
     opted_out = receipt.state is ReceiptState.OPTED_OUT and not receipt.denies_delivery
     return opted_out and not receipt.unsubscribe and not has_phone_numbers(receipt.channel)
 

@@ -114,7 +114,8 @@ def derive_state(evidence: StatusEvidence) -> State | None:
     stoppable |= evidence.ledger is not None and evidence.ledger.reason == Reason.LOST
     if stoppable and evidence.cancelled:
         return State.CANCELLED
-    # The record already reflects the receipts of this generation; others do not change its state.
+    # Leave out the receipts. The record already reflects those of this generation, and those of
+    # other generations must not change the state.
     if state is State.FAILED and may_have_arrived(replace(evidence, receipts=())):
         return State.UNKNOWN
     return state
@@ -222,7 +223,7 @@ def _stored_state(evidence: StatusEvidence) -> State | None:
         if ledger.state is State.SENT:
             # If one copy of the message was sent, it does not matter that a duplicate failed.
             return State.SENT if record.state in DEAD_STATES else record.state
-        # With another time, the record is that of an earlier use of the id.
+        # If the times differ, the record belongs to an earlier notification with the same id.
         if record.created_at == ledger.first_queued:
             return record.state
     return _ended(ledger.reason) if ledger.state is State.FAILED else ledger.state

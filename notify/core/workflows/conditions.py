@@ -37,8 +37,8 @@ class Conditions:
     READ: ClassVar = "read"
 
     stored: tuple[str, ...] = ()
-    """The channels of the message's step. Set only if the recipient must still be among the
-    person's stored addresses or devices."""
+    """If not empty, the recipient must still be among the person's stored addresses or devices. The
+    value lists the channels of the message's step."""
     waits: bool = False
     """Whether the message waits for the end of quiet hours."""
     quiet: tuple[str, ...] = ()

@@ -42,7 +42,7 @@ _EXCLUSIONS: Final[Mapping[str, str]] = {
     Cause.OPTED_OUT: Reason.OPTED_OUT,
     Cause.SWITCHED_OFF: Reason.OPTED_OUT,
 }
-"""Maps each cause for which a channel is skipped on purpose to the cause given in the result."""
+"""Maps the causes that mean that a channel was not wanted to the cause given in the result."""
 
 
 class MemberStatus(NamedTuple):
@@ -92,7 +92,7 @@ class RunFacts(NamedTuple):
     digest: "RunFacts | None" = None
     """The digest that has this run as an item."""
     stored: tuple[Result | None, str | None] = (None, None)
-    """The result on the run's record, and its cause."""
+    """The result and the cause that the archive has stored for the run earlier, if any."""
 
 
 class Judgment(NamedTuple):

@@ -48,7 +48,7 @@ class AnsweredStep(NamedTuple):
 
 
 def may_end_a_sequence(reply: ReplyText) -> bool:
-    """Whether a reply could be an answer: it is short, complete and no STOP. A cheap test."""
+    """A cheap test of whether a reply could be an answer: it is short, whole, and not a STOP."""
     is_short = 0 < len(reply.text or reply.button_payload or "") <= _LONGEST_TEXT
     return is_short and not reply.partial and reply.keyword != "stop"
 
@@ -102,7 +102,7 @@ def answered_step(
     if step is None or (answered := _as_answer(step, [reply.text])) is None:
         return None
     words = (*step.plan.reply, *step.plan.decline)
-    if any(is_answer(text, words) for text, _ in coded):  # another sequence's button
+    if any(is_answer(text, words) for text, _ in coded):  # its code names another sequence
         return None
     rivals = [
         each
@@ -148,7 +148,7 @@ def _steps(
 
 
 def _only_open(named: Collection[AnsweredStep]) -> AnsweredStep | None:
-    """Chooses among sequences that have the same code.
+    """Chooses among the steps of sequences that have the same four-digit code.
 
     Returns the step that was sent last if all the other sequences had ended by then, or else None.
     """

@@ -43,10 +43,10 @@ from notify.templates.variables import VARIABLE_NAME
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StepBuilder:
-    """Builds the plan and the steps of a normalized request. ``key`` is None for an operator.
+    """Builds the plan and the steps of a normalized request.
 
-    Methods raise ``InvalidNotification`` and ``NotAllowed``, which name the step, and
-    ``ConfigError``.
+    ``key`` is the caller's API key, and None for an operator. Methods raise ``InvalidNotification``
+    and ``NotAllowed``, which name the step, and ``ConfigError``.
     """
 
     request: SequenceRequest

@@ -157,7 +157,7 @@ class Publisher:
             self._metrics.publishes.labels(publish_outcome(error)).inc()
 
     def _publish(self, exchange: str, message: Message, deadline: float) -> None:
-        """Tries the open connection first: setting up retries costs as much as a publish."""
+        """Publishes on the open connection, and enters the costlier retry loop only if needed."""
         shared = self._connections().shared
         if shared is None or shared.retired:
             self._publish_with_retries(exchange, message, deadline, written=False)
@@ -312,7 +312,7 @@ class Publisher:
         try:
             connection = connect(self._broker, deadline=deadline)
         except BrokerUnavailable:
-            # A silent first node may have used up all the time.
+            # Start with another node next time, because the first may have used up all the time.
             self._avoid(first)
             raise
         # Start with this node next time, so that a dead node costs its timeout only once.

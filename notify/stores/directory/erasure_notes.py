@@ -38,7 +38,7 @@ class ErasureNotes:
         self._replication.confirm(self._prefix, Command[bool]("SET", key, text, "EX", kept))
 
     def scan(self) -> Iterator[ErasureNote]:
-        """Yields the notes in no order. It scans the whole database."""
+        """Yields the notes in no order. This scans all keys in Redis."""
         client = self._redis.client
         with translated(client):
             for text in filter(None, map(client.get, client.scan_iter(f"{self._start}*", 10_000))):

@@ -57,9 +57,10 @@ local function see()
 end
 """
 
-# Reads whether recipients are suppressed or erased, for several calls at once. Each call has only
-# two keys: the entry, and the key with the time at which the address was erased. Its reply is empty
-# if neither exists. Otherwise it has the time of the erasure, or "", and the entry's fields.
+# Reads whether a recipient is suppressed or erased. Concurrent calls are merged into one run of the
+# script. Each call has only two keys: the entry, and the key with the time at which the address was
+# erased. Its reply is empty if neither exists. Otherwise it has the time of the erasure, or "", and
+# the entry's fields.
 STANDING: Final = GroupScript("""
 local unhindered = none_exists(1, 2)
 return for_each_member(function(k)

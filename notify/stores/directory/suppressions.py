@@ -83,15 +83,17 @@ _OUR_FAULTS: Final = frozenset(
 def stops_endpoints(reason: str) -> bool:
     """Whether a URL's suppression for this reason also stops tenants' endpoints with that URL.
 
-    It does, unless the URL was suppressed only because other webhooks to it have failed.
+    Tenants' endpoints count their own failures. So they are not stopped if the URL was suppressed
+    only because other webhooks to it have failed.
     """
     return reason not in (Reason.ENDPOINT_GONE, ENDPOINT_FAILING)
 
 
 def _is_exempt(notification: Notification) -> bool:
-    """Whether suppressions do not apply, as for an endpoint's probe or a broadcast as a whole.
+    """Whether suppressions do not apply: to a broadcast, or a test of a disabled endpoint.
 
-    A broadcast's recipient is a placeholder, which a person may also have as their id.
+    A broadcast's recipient is only a placeholder. If a suppressed person happens to have that text
+    as their id, the broadcast must still go to everybody else.
     """
     return notification.kind is Kind.BROADCAST or is_probe(notification)
 
@@ -113,8 +115,8 @@ class Suppression:
 
     ``source`` is a provider's name, "operator" or "notify"; ``by`` is a comment for people.
     ``recipient_key`` stands for the recipient where that must not be shown. ``unreported`` is set
-    until the report about it has been published. ``opted_out_at`` is the time of the recipient's
-    latest STOP or complaint, where that is known.
+    on a disabled webhook endpoint until the notice about it has been published. ``opted_out_at`` is
+    the time of the recipient's latest STOP or complaint, where that is known.
     """
 
     channel: str
@@ -130,7 +132,7 @@ class Suppression:
     causes: tuple[SuppressionCause, ...] = field(default=(), compare=False)
     """All causes, beginning with the widest."""
     has_scopes: bool = field(default=True, compare=False)
-    """False if the site reads every scope of this channel as "all"."""
+    """False if scopes are ignored on this channel, so that every cause stops all messages."""
 
     def for_tenant(self, tenant: str | None) -> "Suppression | None":
         """Returns the suppression without other tenants' causes, or None if no cause is left."""
@@ -415,7 +417,7 @@ class SuppressionList:
         full check before the send (``status_command``) then decides.
         """
         channel = notification.channel
-        essential = notification.is_urgent  # Classifying an urgent email would parse its headers.
+        essential = notification.is_urgent  # Checked first, because classifying parses an email.
         if not essential:
             own = self._class_of(notification)
             essential = own.required or (own.marketing is False and has_phone_numbers(channel))
@@ -735,7 +737,7 @@ class SuppressionList:
         self, edit: SuppressionEdit, notes: _CauseDetails, at: datetime | None = None
     ) -> SuppressionCause:
         cause = new_cause(edit.channel, since=edit.now, opted_out_at=at, **notes._asdict())
-        if cause.kind not in OPT_OUTS:  # A provider's other refusals are about the address.
+        if cause.kind not in OPT_OUTS:  # Only an opt-out is limited to one tenant.
             cause = replace(cause, tenant="")
         return stop_replies.as_received(cause, self._providers(edit.channel))
 

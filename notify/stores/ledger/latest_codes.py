@@ -53,8 +53,9 @@ class LatestCodes:
 
     def _key(self, code: Notification) -> str:
         application, colon, _ = code.id.partition(":")
-        # An id normally begins with "APPLICATION:". The id of a message that a workflow has created
-        # has a colon even without an application, so use the id of the workflow's run instead.
+        # The application is the part of the id before the first colon. But a workflow's messages
+        # always have a colon in their ids, so for these use the id of the request that started the
+        # workflow.
         if (run := InternalLabels(code.labels).run) is not None:
             application, colon, _ = run.partition(":")
         number = hash_recipient("sms", code.recipient)

@@ -19,8 +19,8 @@ PUBLISHED: Final = ":published-by-4202b41"
 """The key of a hash that lists what 0.1's scheduler has published, and may still be in a queue.
 
 For an occurrence (one firing of a schedule), the field is its id and the value is the ``signature``
-of its content. For a batch, the field is its name and the value is the number of its last published
-row.
+of its content. For a batch (a send to a list of recipients), the field is its name and the value is
+the number of its last published row.
 """
 
 _CONTENT: Final = ("subject", "body", "html", "data")
@@ -30,8 +30,9 @@ _GSM_ASCII: Final = re.compile(r"[\n\r -_a-~]*")
 def signature(schedule: Mapping[str, Any]) -> str:
     """Returns "NAMES:HASH" for the fields that every notification of a schedule copies from it.
 
-    The content is left out if the schedule has a template, or is an SMS that may be transliterated,
-    because the notification's content then differs from the schedule's.
+    NAMES lists these fields, and HASH is a hash of their values. The content is left out if the
+    schedule has a template, or is an SMS that may be transliterated, because the notification's
+    content then differs from the schedule's.
     """
     names = ["channel", "recipient"]
     if "template" not in schedule:

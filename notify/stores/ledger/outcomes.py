@@ -88,9 +88,9 @@ class OutcomeSteps(LedgerBase):
         """Records that a provider has accepted the notification.
 
         Returns False if the claim is no longer the caller's. If ``envelope`` is given, the result
-        is also passed on to the archiver. For a phone number, ``destination`` is archived as the
-        country. ``second_try`` is a copy of the message, which is kept in case the provider reports
-        it as undelivered.
+        is also passed on to the archiver. For a phone number, ``destination`` is the country to
+        archive, and defaults to the number's calling code. ``second_try`` is a copy of the message,
+        which is kept in case the provider reports it as undelivered.
         """
         provider = provider_parts(acceptance.provider, acceptance.provider_id)
         text = _around_time(claim, content_hash, provider)
@@ -141,7 +141,7 @@ class OutcomeSteps(LedgerBase):
         are ``messages``. The labels of an erased person's notification are dropped. In all else
         this behaves like ``record_sent``.
         """
-        content_hash = envelope.notification.content_hash  # which depends on the kind
+        content_hash = envelope.notification.content_hash  # Dropping labels could change it.
         if history and history[-1].reason == Reason.ERASED:
             envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
         notification = envelope.notification

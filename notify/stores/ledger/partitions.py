@@ -57,9 +57,10 @@ _GAPS_KEPT: Final = 64
 class Partition:
     """The names of a partition's keys, and the highest count of steps that this process has seen.
 
-    A partition's marker counts its *steps*, the writes of claims and outcomes. If Redis ever has a
-    lower count than a process has seen, it has lost writes. ``place`` is the key that routes a
-    command to the partition's shard, and is empty for the main Redis.
+    A partition's marker counts its *steps*, the writes with which workers claim (lock)
+    notifications and record their outcomes. If Redis ever has a lower count than a process has
+    seen, it has lost writes. ``place`` is the key that routes a command to the partition's shard,
+    and is empty for the main Redis.
     """
 
     def __init__(self, number: int, prefix: str, *, on_cluster: bool) -> None:
@@ -165,7 +166,7 @@ class Partitions:
     def by_shard(self) -> dict[str, list[Partition]]:
         """Refreshes the cluster's slot map, and returns the partitions of each shard.
 
-        A single Redis has the name "".
+        The result is keyed by the shard's name. Without a cluster, the only key is "".
         """
         if not self.cluster:
             return {"": [self.home]}

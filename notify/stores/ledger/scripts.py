@@ -68,8 +68,9 @@ class RecordField(StrEnum):
     GENERATION = "g"
     ATTEMPT = "a"  # the number of the latest attempt
     CONTENT_HASH = "d"
-    # Other hashes that identify a duplicate, each followed by a comma: the request hash, and the
-    # hashes that the content had before a replay edited it.
+    # Other hashes that identify a duplicate, each followed by a comma: the request hash (of the
+    # request before its template was rendered), and the hashes that the content had before a replay
+    # edited it.
     EARLIER_HASHES = "e"
     OWNER = "o"  # the owner of the latest claim
     LEASE_UNTIL = "l"
@@ -87,11 +88,12 @@ class RecordField(StrEnum):
     HISTORY_LENGTH = "hn"
     WORKER_DEATHS = "wd"  # the number of attempts during which a worker died
     REPORTED = "r"  # the last generation that was added to the stream as waiting
-    RECOVERED = "v"  # "1" once a recovery has ended it; every copy then gets its FIRST_QUEUED
+    RECOVERED = "v"  # "1" if ``notify recover`` has ended it; a repeat is dated to FIRST_QUEUED
     REPEATED_AT = "w"  # when the API last accepted a repeat of a lost notification
-    # The generation that a second try has opened. A replay leaves it, and so no longer matches it.
+    # The generation that is a second try (a resend through another provider), if any. A replay does
+    # not clear this field, so the latest generation is a second try only if it equals GENERATION.
     SECOND_TRY = "b"
-    SEND_AT = "z"  # of a run that waits for its person's zone, as in the API's note
+    SEND_AT = "z"  # the ``send_at`` of a workflow that is due in the person's own time zone
 
 
 class MarkerField(StrEnum):
@@ -119,9 +121,9 @@ end
 
 # The hash of ``worker_notes`` shows whether a restart of Redis may have lost claims. It has a field
 # "w:ID" for each worker. The value is "?" while a new server process waits for that worker to
-# report. Otherwise it has the time of the worker's last report, which successors of the server are
-# sure to have the worker's claims ("any", "replica" or ""), and the server's replication id. The
-# other fields describe the server process:
+# report. Otherwise it has three parts: the time of the worker's last report; the kind of successor
+# to this server that is sure to have the worker's claims ("any", "replica" or "" for none); and the
+# server's replication id. The other fields describe the server process:
 #
 #     server     its run_id
 #     since      when it was first seen
@@ -668,7 +670,7 @@ redis.call('HSET', key, $state, 'dead', $generation, 1, $attempt, 1, $content_ha
 redis.call('PEXPIRE', key, kept)
 """)
 
-# Takes back END_UNQUEUED for a cancelled notification. A record that a worker has written stays.
+# Undoes END_UNQUEUED for a cancelled notification. A record that a worker has written stays.
 REOPEN_UNQUEUED: Final = _change("""
 if form_of(key) ~= 'hash' then return end
 local owner, next_step = get($owner, $next_step)
@@ -1008,8 +1010,8 @@ local function note_is_same()
 end
 """
 
-# Returns the id's earlier use, as an ``IdUse``. A new id is reserved with a pending note, unless
-# that argument is empty.
+# Returns the id's earlier use, as an ``IdUse``. A new id is reserved by storing ARGV[4] as its
+# pending note, unless ARGV[4] is empty.
 # KEYS: the record, the note's two keys, and on the main Redis the hash of cancellations
 RESERVE_ID: Final = _script(
     _REQUEST
@@ -1051,8 +1053,8 @@ return (found[1] or found[2]) and 'cancelled' or use
 """
 )
 
-# Replaces a pending note with an accepted note. It deletes the note instead if that argument is
-# empty, which means that the request failed, or if a worker has already created the record.
+# Replaces a pending note with the accepted note in ARGV[4]. It deletes the note instead if ARGV[4]
+# is empty, which means that the request failed, or if a worker has already created the record.
 # KEYS: the record and the note's two keys
 SETTLE_ID: Final = _script(
     _REQUEST

@@ -16,8 +16,9 @@ field.
     value   expiry in seconds (4 bytes), time in milliseconds (6), generation (2), attempt (2),
             state (1), the content's hash (16), and the request hash (8) if there is one
 
-Numbers are big-endian. The generation is the number of the send under this id, which a replay
-raises.
+Numbers are big-endian. The generation is the number of the send under this id, which increases when
+a failed notification is sent again. The request hash is a hash of the request before its template
+was rendered.
 """
 
 from typing import Final

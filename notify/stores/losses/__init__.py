@@ -4,9 +4,9 @@ The *directory* is the people, preferences and suppressions, whose history the a
 Any loss in Redis is called a *restore*, whether Redis was started from a backup, was emptied, or
 has lost its last writes. Sending then pauses until Redis has its data again, which is a *hold*.
 
-The table lists the signs that show a loss. Each finds a failure that no other finds. The first five
-are fields of the Redis hash that ``directory.loss_watch`` describes. The others are kept with the
-store that they describe.
+The table lists the signs that show a loss. Each detects a kind of loss that no other does. The
+first five are fields of the Redis hash that ``directory.loss_watch`` describes. The others are kept
+with the store that they describe.
 
 | Sign, and its module         | Written by   | Read by            | Only it finds                 |
 |------------------------------|--------------|--------------------|-------------------------------|
@@ -34,7 +34,8 @@ store that they describe.
 | ``recovery.evidence``        |              |                    | empty Redis                   |
 
 A "claim" is the Redis script by which a worker takes a notification before sending it. The archiver
-is the process that writes the archive. "A start" is ``loss_check``, which a worker or the scheduler
-calls when it starts. "Recover" is ``notify recover``, in ``maintenance.recovery``, which repairs
-what the signs have found.
+is the process that writes the archive. The doctor is ``notify doctor``, the exporter serves the
+metrics, and "whoever declares" is any process that declares RabbitMQ's queues. "A start" is
+``loss_check``, which a worker or the scheduler calls when it starts. "Recover" is ``notify
+recover``, in ``maintenance.recovery``, which repairs what the signs have found.
 """

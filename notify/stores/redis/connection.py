@@ -58,8 +58,8 @@ class SharedRedis:
     """A connection to Redis whose round trips are shared by many threads or greenlets.
 
     Commands that arrive while a round trip is under way are sent together in the next round trip
-    (auto-pipelining), and commands with an equal ``group`` are merged. For greenlets, a thread
-    makes the round trip, so that the event loop is not blocked.
+    (auto-pipelining), and commands with an equal ``Command.group`` are merged into one. For
+    greenlets, a thread makes the round trip, so that the event loop is not blocked.
 
     It is safe after a fork. A call ends within twice ``timeout`` seconds: once for the round trip
     that is under way, and once for its own.
@@ -298,9 +298,9 @@ def online_replicas(info: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Redis:
     """Returns a client that is thread-safe, safe after a fork, and connects on first use.
 
-    Every wait for a server ends after ``timeout`` seconds. The client never retries: a claim that
-    was repeated unseen would find itself as another's, and counters would count twice. With a
-    sentinel URL, each new connection goes to the server that is the master at that time.
+    Every wait for a server ends after ``timeout`` seconds. The client never retries, because a
+    command whose reply was lost may have been executed, and a counter would then count twice. With
+    a sentinel URL, each new connection goes to the server that is the master at that time.
 
     ``errors`` says what happens to bytes that are not UTF-8, as in ``bytes.decode``.
     """

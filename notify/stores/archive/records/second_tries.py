@@ -33,7 +33,8 @@ def read_awaiting(connection: Connection, after: str, limit: int) -> list[Notifi
 def clear_deadlines(connection: Connection, ids: Collection[str]) -> None:
     """Records that no second try will follow for these ids.
 
-    The state stays the same, so the records get no new change number.
+    The state stays the same, so the records get no new change number, and the jobs that follow
+    changes do not read them again.
     """
     own = update(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids), AWAITS_SECOND_TRY)
     connection.execute(own.values(second_try_until=None))

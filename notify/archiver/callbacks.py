@@ -39,9 +39,10 @@ class CallbackRelay:
     """Moves callbacks from the outbox tables to RabbitMQ.
 
     Each method takes the currently configured callbacks by name, since a reload can change them.
-    ``before_moving`` is called before publishing a batch in which a callback was moved from the
-    normal queue to the bulk queue. ``add_labels`` adds labels to a webhook that reports the end of
-    a sequence (a series of timed notifications, such as reminders).
+    A callback about a bulk notification is *moved*: it goes to the low-priority bulk queue.
+    ``before_moving`` is called before a batch with such a callback is published, to note that for a
+    later recovery. ``add_labels`` adds labels to a webhook that reports the end of a sequence (a
+    series of timed notifications, such as reminders).
     """
 
     def __init__(
@@ -61,8 +62,9 @@ class CallbackRelay:
     def publish(self, callbacks: Mapping[str, CallbackSettings]) -> bool:
         """Publishes one batch of each outbox, and returns whether more callbacks may be waiting.
 
-        Events that their application has not asked for are deleted. Events for a callback name that
-        is not configured stay until that name is. Raises ``Unavailable`` and ``PublishError``.
+        A callback is deleted if its application has not asked for that kind of event. One whose
+        name is not configured waits until that name is. Raises ``Unavailable`` and
+        ``PublishError``.
         """
         return max(self._publish_from(each, callbacks) for each in OUTBOXES)
 

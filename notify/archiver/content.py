@@ -124,8 +124,9 @@ class ContentArchive:
             return False
         if table.remove_expired(now) == PAGE:
             return True
-        # A copy is published after its record is written, so the record of every copy before this
-        # time should have reached the archive.
+        # Records reach the archive through a stream in Redis, and a copy is published after its
+        # record is written. So a copy that is older than the stream's oldest entry should have its
+        # record in the archive.
         archived_until = micros(min(now, stores.stream.oldest() or now)) - _RECORD_MICROS
         if not (page := table.heads(self._checked, archived_until)):
             return False

@@ -72,7 +72,7 @@ class ArchiveHealth:
         try:
             self._probe()
         except StoreUnavailable as error:
-            with self._lock:  # The probe notices this problem, so it will also notice its end.
+            with self._lock:  # No relapse: the next successful probe may clear this problem.
                 self.problem, self._cleared_at, self._relapsed_at = str(error), -math.inf, -math.inf
             raise
         with self._lock:

@@ -59,7 +59,7 @@ class SecondTryRelay:
         self._after = ""
 
     def follow(self, record: NotificationRecord, generations: Sequence[NotificationRecord]) -> None:
-        """Starts, stops or counts a second try, after a new receipt for ``record``.
+        """After a receipt for ``record``, starts or stops a second try, or counts its delivery.
 
         ``generations`` are the records of all sends under that id, oldest first. Raises
         ``PublishError``.

@@ -4,7 +4,7 @@ A dead letter reaches the queue ``notify.dead`` in one of two ways. A worker tha
 one (``from_envelope``, ``encode``), or RabbitMQ dead-letters the original message. The archiver
 (the process that writes to the SQL archive) calls ``read``, which accepts both and anything else,
 so that no message is lost. An operator can then inspect the dead letter and replay it, which sends
-it again as the next generation of its id.
+it again under the same id. Each such send is a new *generation*.
 """
 
 import base64
@@ -346,12 +346,14 @@ def read(
 ) -> DeadLetter:
     """Makes a dead letter of any message in the dead-letter queue. Never raises.
 
-    A message counts as one that ``encode`` made only if it has no ``x-death``. Publishers may not
-    write to the dead-letter exchange, so a forged one has died in a queue and has that header.
+    A message is trusted as the result of ``encode`` only if it has no ``x-death`` header.
+    Applications may not publish to the dead-letter exchange, so a forgery can only arrive by being
+    dead-lettered from another queue, which adds that header.
     """
     death = _work_queue_death(headers)
     if death is not None and death.from_publisher:
-        # Headers that only Notify may set are kept under a name that no code reads.
+        # The message came from an application. If it has headers that only Notify may set, keep
+        # them for diagnosis under "from-publisher", where no code acts on them.
         trusted = publishers_headers(headers)
         claimed = {name: value for name, value in headers.items() if name not in trusted}
         headers = trusted | ({"from-publisher": claimed} if claimed else {})
@@ -401,7 +403,8 @@ def _read_task(
         if death is not None and death.from_publisher:
             check_id(envelope.notification.id)
     except InvalidNotification as error:
-        # A notification with a reserved id must not be sent again, whatever it died of.
+        # An application has used an id that is reserved for Notify's own notifications. That must
+        # not be replayed, so it counts as invalid whatever RabbitMQ's reason was.
         reason, detail = Reason.INVALID, str(error)
     except MessageError as error:
         reason, detail = _explain_death(death, str(error), routing_key)

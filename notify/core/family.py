@@ -6,12 +6,14 @@ One request can become a family of notifications:
                   └─► digest ─► message
 
 A broadcast sends a workflow to many people, and a run sends it to one person, as messages on
-channels such as SMS. A digest combines several runs for one person, which are its items. An event
-goes to a customer's webhook endpoints, with one delivery for each.
+channels such as SMS. A digest combines several runs for one person, which are its items; some of
+them can later be split off into a new digest. An event goes to a customer's webhook endpoints, with
+one delivery for each.
 
 A child's id derives from its parent's, and its labels name its parent. An unrelated notification
 may have taken that id, so only a notification whose labels name the parent counts as its child. A
-digest has no single parent. The history (the stored list of events) of each of its items names it.
+digest has no single parent. Instead, each item's history (its stored list of events) names the
+digest.
 """
 
 import hashlib

@@ -2,8 +2,9 @@
 
 A tenant (a customer organization) can have its own account at a provider, with its own credentials
 or sender. A message to which such accounts apply goes only through them, and never through the
-site's. A worker calls ``choose_accounts`` before it reserves a provider, and again just before it
-sends, to notice whether the accounts have changed meanwhile.
+accounts of the site (this installation of Notify). A worker calls ``choose_accounts`` before it
+reserves a provider, and again just before it sends, to notice whether the accounts have changed
+meanwhile.
 """
 
 from collections.abc import Mapping, Sequence
@@ -62,11 +63,12 @@ def choose_accounts(
     queued_at = micros(envelope.first_queued)
     if pinned and (live or pinned in known or pinned in accounts):
         same = [each for each in usable if each.provider == pinned]
-        # The provider is pinned because an operator chose it for a replay.
+        # A message is pinned (restricted) to a provider for one of two reasons. Before any attempt,
+        # an operator has chosen the provider when sending a failed message again.
         if not envelope.was_attempted:
             return same or _unsupported(f"its tenant does not send through {pinned}")
-        # An earlier attempt may have been sent, and only the same, unchanged account would
-        # recognize the duplicate.
+        # Otherwise an earlier attempt may have been sent, and only the same, unchanged account
+        # would recognize the duplicate.
         if same and same[0].values_at <= queued_at:
             return same
         return PermanentFailure(Reason.UNKNOWN_OUTCOME, _CHANGED)

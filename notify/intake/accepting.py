@@ -146,7 +146,7 @@ class Submission:
     @property
     def refusal(self) -> NotifyError | None:
         """The error that the caller gets, if any."""
-        if self.use in _INCOMPLETE:  # the repeat was needed to replace lost messages
+        if self.use in _INCOMPLETE:  # only this repeat can replace the original's lost messages
             return self.error
         # What was accepted before stays accepted, even if its repeat could not be published.
         return None if self.use in (*_ENDED, IdUse.ACCEPTED, IdUse.CLAIMED) else self.error
@@ -220,7 +220,8 @@ def submit_authorized(
         if not request_hash:
             raise
         admission = admit(content_hash="", labels=request.labels)
-        # The copy has no traceback, which would keep the request's variables in memory.
+        # ``with_id`` copies the error without its traceback, which would keep the request's
+        # variables in memory.
         return Submission(admission=admission, error=error.with_id(request.id))
 
     if key and notification.kind in WORKFLOW_KINDS:
@@ -360,9 +361,9 @@ def _reserve(
 ) -> tuple[list[Submission], list[Submission], list[tuple[Submission, Submission]]]:
     """Reserves the ids in Redis, and groups the submissions by the work that remains.
 
-    Returns three lists: the submissions that are not known to be accepted already; the repeats to
-    publish or schedule again; and the repeats of another submission in this same call, each paired
-    with that submission, whose result it shares.
+    Returns three lists: the new submissions, including those whose earlier attempt is unconfirmed;
+    the repeats to publish or schedule again; and the repeats of another submission in this same
+    call, each paired with that submission, whose result it shares.
     """
     first: dict[str, Submission] = {}
     new, repeats, followers = [], [], []
@@ -435,7 +436,8 @@ def _backdate(repeats: Sequence[Submission], admissions: Admissions) -> None:
 def _with_first_instant(submission: Submission, zone: str, admissions: Admissions) -> IdUse:
     """Checks an id conflict again with the original request's ``send_at``.
 
-    This happens only if both times differ merely because the time zone's rules have changed.
+    A repeat that names the same local time gives another instant if the time zone's rules have
+    changed in between. In every other case, the conflict stands.
     """
     admission, note = submission.admission, admissions.notes([submission.id]).get(submission.id)
     if (

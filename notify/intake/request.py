@@ -46,7 +46,7 @@ class SendRequest(MessageFields):
 
     id: str = field(default_factory=new_id)
     priority: str | None = None
-    """By default the priority is ``normal``, or the API key's first if the key may not use that."""
+    """By default ``normal``, or if the API key forbids that, the first priority that it allows."""
     provider_variables: Mapping[str, str] | Sequence[str] = field(default_factory=dict)
     template: str | None = None
     template_version: str | None = None
@@ -63,7 +63,7 @@ class SendRequest(MessageFields):
     """The time zone in which a template shows ``send_at``; by default UTC."""
 
     variables_as_text: bool = False
-    """Whether the source has only text, so that variables are parsed into their declared types."""
+    """Whether the variables are all text, as from CSV, and are parsed into their declared types."""
     prerendered: bool = False
     """Whether the content was rendered earlier, so that ``template`` only records the source."""
     mime: str | None = field(default=None, repr=False)

@@ -2,9 +2,9 @@
 
 A digest combines several notifications for one person, its items, into one. While it waits, an item
 can become unwanted: the application cancels it, the person unsubscribes from the topic that it came
-from, or the person reads it in the in-app inbox. The router checks this before each step of the
-digest's workflow, and a worker checks again before it sends one of the digest's messages. Functions
-raise ``LedgerUnavailable``.
+from, or the person reads it in the in-app inbox. The router, which executes workflows, checks this
+before each step of the digest's workflow, and a worker checks again before it sends one of the
+digest's messages. Functions raise ``LedgerUnavailable``.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -22,7 +22,7 @@ from notify.stores.ledger.digests import Digest, Member
 def unwanted_items(
     digest: Digest, person: Person, stores: Stores, *, replayed_at: datetime | None = None
 ) -> dict[str, Reason]:
-    """Returns the reason, by id, for each unwanted item that ``digest.count`` includes.
+    """Returns the reason, by id, for each unwanted item that the digest still contains.
 
     ``replayed_at`` is when an operator sent the failed digest again. If every item had been
     cancelled before then, the replay must have been meant to override those cancellations, so they
@@ -36,7 +36,7 @@ def unwanted_items(
 
 
 def cancelled_items(digest: Digest, stores: Stores) -> list[str]:
-    """Returns the ids of the cancelled items that ``digest.count`` includes."""
+    """Returns the ids of the cancelled items that the digest still contains."""
     pages = stores.digests.all_members(digest)
     found = {id for page in pages for id in _cancelled(page, digest, stores, lambda _: True)}
     return sorted(found - stores.digests.withdrawn(digest.id)) if found else []
@@ -71,8 +71,8 @@ def why_emptied(
 def main_reason(unwanted: Mapping[str, Reason]) -> Reason:
     """Returns the one reason to report for skipping a digest whose items are all unwanted.
 
-    ``LEFT_TOPIC`` takes precedence, because the subscription may only be missing until Redis has
-    been restored after a loss of data.
+    ``LEFT_TOPIC`` takes precedence, because it may be temporary: after Redis has lost data, a
+    subscription is missing until it has been restored.
     """
     found = (each for each in (Reason.LEFT_TOPIC, Reason.ALREADY_READ) if each in unwanted.values())
     return next(found, Reason.CANCELLED)

@@ -1,8 +1,8 @@
 """Enforces a workflow's ``at_most``, which limits how often one person gets that workflow.
 
 A run is one workflow sent to one person. The rule allows ``runs`` of them within ``per`` seconds,
-and Redis keeps that many places. The router makes each run take a place before its first message,
-and skips the run if other runs, its rivals, hold all places.
+and Redis keeps that many places. The router, which executes runs, makes each run take a place
+before its first message. It skips the run if other runs, its rivals, hold all places.
 
 A run keeps its place until ``per`` seconds after its first step, so it also holds the place while
 it waits, as for the end of quiet hours. A waiting run can end without releasing its place, for
@@ -36,7 +36,7 @@ class Frequency:
         self._ledger = ledger
 
     def admit(self, evaluation: Evaluation, retention: float) -> Skipped | Waiting | None:
-        """Takes a place for the run. Returns None if it may go on, or else that it skips or waits.
+        """Takes a place for the run. Returns None if it may go on, or else a skip or a wait.
 
         A run that has begun to send, or that an operator has replayed, may always go on.
         """
@@ -101,8 +101,9 @@ class Frequency:
 def _rule(evaluation: Evaluation) -> AtMost | None:
     """Returns the workflow's ``at_most``, or None if it does not apply to this run.
 
-    It does not apply to digests and their items, nor to a run from an earlier template version that
-    lacks the required variable by which the rule counts.
+    It does not apply to a digest (several runs combined into one) or its items. A rule with ``by``
+    counts each value of that variable separately. If the variable is required, the rule does not
+    apply to a run that lacks it, which an earlier version of the template has accepted.
     """
     rule = evaluation.workflow.at_most
     if rule is None or evaluation.workflow.digest or evaluation.run.kind is Kind.DIGEST:
@@ -121,7 +122,7 @@ def _by_value(evaluation: Evaluation, rule: AtMost) -> Any:
 
 
 def _group(evaluation: Evaluation, rule: AtMost) -> str:
-    """Returns the hash that all runs share which compete for the same places.
+    """Returns a hash that is the same for all runs that compete for the same places.
 
     It changes when the person is erased or the tenant is deleted, so counting then starts again.
     """

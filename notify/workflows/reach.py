@@ -1,9 +1,10 @@
-"""Works out at which addresses a person can be reached on a channel, or why at none. No I/O.
+"""Finds a person's usable addresses on a channel, or the reason why there are none. No I/O.
 
-The router calls this for each channel of a workflow before it chooses a step. A channel is unusable
-if the person has no address for it, or if their preferences or their tenant's switch it off for the
-workflow's category (such as "newsletter"). A single address is unusable if it is suppressed, as
-after a bounce or a STOP, or if no valid message can be built for it.
+A workflow tries several channels to reach one person. The router, which executes workflows, calls
+this for each channel before it chooses one. A channel is unusable if the person has no address for
+it, or if it is switched off for the workflow's category (such as "newsletter") in the preferences
+of the person or of their tenant (a customer organization). A single address is unusable if it is
+suppressed, as after a bounce or a STOP, or if no valid message can be built for it.
 """
 
 from collections.abc import Mapping

@@ -3,9 +3,11 @@
 A run (one workflow sent to one person) tries the workflow's steps in order. A step sends messages
 on some channels, and may then wait ``until`` one is sent, delivered or read. If that does not
 happen in time, or the messages fail, the run falls back to the next step that has a usable channel.
+A step is skipped if it has a condition that is false. A workflow can also name ``always``
+channels, such as the in-app inbox, which get a message in addition to the steps.
 
-The router gathers a ``Situation``, calls ``route``, and carries out the decision. This module does
-no I/O, and gets the time as an argument.
+The router, which executes runs, gathers a ``Situation``, calls ``route``, and carries out the
+decision. This module does no I/O, and gets the time as an argument.
 """
 
 import math
@@ -52,7 +54,8 @@ class Situation:
     """The inputs from which ``route`` decides a run's next action.
 
     ``reach`` has every channel of the workflow. ``messages`` has the status of the current step's
-    messages; one that is missing is still in its queue. ``quiet`` is empty for an urgent run.
+    messages; one that is missing is still in its queue. ``quiet`` has the person's quiet hours, and
+    is empty for an urgent run.
     """
 
     workflow: Workflow
@@ -70,7 +73,7 @@ class Situation:
     undecided: Sequence[int] = ()
     """The indexes of the steps with unevaluated conditions.
 
-    A step whose condition is known to be false has no recipients in ``reach``.
+    If a step's condition is known to be false, its channels have no recipients in ``reach``.
     """
     condition_errors: Mapping[int, str] = field(default_factory=dict)
     """The steps whose conditions cannot be evaluated, and why."""
@@ -208,8 +211,8 @@ def _reached_late(run: RunState) -> HistoryEvent | None:
 def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecision:
     """Chooses the first step that has a usable channel which the run has not tried.
 
-    A step that waits for the in-app inbox item to be read is taken even if it has no usable
-    channel. It then sends nothing, and only waits.
+    An earlier step that waits for the run's inbox item to be read is taken first, even if it has no
+    usable channel. It then sends nothing, and only waits.
     """
     steps, reach, now = situation.workflow.steps, situation.reach, situation.now
     is_expired = situation.expires_at is not None and now >= situation.expires_at
@@ -251,7 +254,7 @@ def _first_question(
 ) -> Ask | None:
     """Finds the first untried step whose condition has not been evaluated.
 
-    If ``limit`` holds a step's index, the search ends at that step.
+    ``limit`` is empty, or holds the index of the last step to consider.
     """
     last = limit[0] if limit else len(left)
     return next((Ask(n) for n in situation.undecided if left[n] and n <= last), None)
@@ -288,7 +291,8 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     if excluded and not of_steps and state.current is None:
         if state.always:
             return Routed()
-        # The usable ``always`` channels, if any, were served by this digest's items.
+        # A usable ``always`` channel without a message means that this run is a digest (several
+        # runs combined), whose items have each sent that message already.
         if not channels or len(blocked) < len(channels):
             return Skipped(Reason.EXCLUDED, _describe(excluded))
     obstacles = {each.obstacle: each.why for each in reversed(blocked.values())}

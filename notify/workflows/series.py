@@ -1,10 +1,10 @@
 """Keeps the steps of a sequence in order for one recipient, when several are released together.
 
 A sequence is a series of timed notifications, such as three reminders. Its plan in Redis lists the
-steps and their times, and each step is sent as a run of a workflow. After a delay, such as quiet
-hours or an outage, several steps can become due at once, and parallel workers could send them in
-any order. Before a run sends its first messages, the router therefore asks here whether it must
-wait for an earlier step.
+steps and their times, and each step is sent as a *run* (one workflow sent to one person). After a
+delay, such as quiet hours or an outage, several steps can become due at once, and parallel workers
+could send them in any order. Before a run sends its first messages, the router, which executes
+runs, therefore asks here whether it must wait for an earlier step.
 """
 
 from collections.abc import Sequence
@@ -34,9 +34,10 @@ _UNFINISHED: Final = (*PENDING_STATES, State.SENDING)
 def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) -> Waiting | None:
     """Returns a wait if an earlier step to the same recipient has yet to make its first attempt.
 
-    Returns None if the run may send. ``for_always`` asks on behalf of the workflow's ``always``
-    messages. These ignore quiet hours, so they wait only for the earlier step's ``always``
-    messages, if it has any. Raises ``Unavailable``.
+    Returns None if the run may send. ``for_always`` asks on behalf of the messages on the
+    workflow's ``always`` channels, which are sent whatever its other channels do. These ignore
+    quiet hours, so they wait only for the earlier step's ``always`` messages, if it has any. Raises
+    ``Unavailable``.
     """
     run, now = evaluation.run, evaluation.now
     labels = InternalLabels(run.labels)
@@ -90,7 +91,7 @@ def _has_begun(
 def _is_stopped(
     plan: SequencePlan, step: PlannedStep, evaluation: Evaluation, stores: Stores
 ) -> bool:
-    """Whether a step has expired or is cancelled. Its own waiting run notices that much later."""
+    """Whether a step has expired or is cancelled, even if its waiting run has not noticed yet."""
     if step.expires_at and step.expires_at <= evaluation.now:
         return True
     id = plan.step_id(step)

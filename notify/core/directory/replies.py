@@ -23,7 +23,7 @@ from notify.errors import MessageError
 
 VERSION: Final = 1
 _MARKETING_VERSION: Final = 2
-"""The version of a reply that stops or resumes only marketing."""
+"""The format version of a reply that stops or resumes only marketing."""
 REPLY_TYPE: Final = "notify.reply"
 """The AMQP type that tells a reply from a receipt."""
 TEXT_TYPE: Final = "notify.reply-text"
@@ -88,7 +88,9 @@ class ReplyText:
     part_number: int | None = None
     part_count: int | None = None
     routed_to: tuple[str, ...] = ()
-    """The callbacks that get the reply instead of ``callback``, if it answers their own SMS."""
+    """Names of other callbacks. If the message that the reply answers has named one of them, that
+    one gets the reply instead of ``callback``.
+    """
     button_payload: str | None = None
     """None for a typed reply. The messages of 0.7 lack this field."""
     tenant: str | None = None

@@ -35,7 +35,8 @@ def read_thread_ids(text: str) -> str:
     if _ANOTHER_HEADER.search(text):
         raise ValueError(_FORM)
     parts: list[tuple[str, str]] = _PART.findall(text)
-    # In a phrase such as "from ada@example.org", the word with @ is an address.
+    # A word with @ counts as an id without brackets, unless the header has ordinary words too. In a
+    # phrase such as "from ada@example.org", it is an address.
     has_phrase = any(word and "@" not in word for _, word in parts)
     found = (
         f"<{word}>" if word and not has_phrase else _FOLD.sub("", bracketed)

@@ -22,14 +22,16 @@ from notify.core.outcomes import Reason
 from notify.core.time.times import instant, micros, read_time
 
 SEND_ATS: Final = f"{SCHEDULE_STOPS}send-at:"
-"""The prefix of the summaries' subjects. They expire like the records of stopped schedules."""
+"""The prefix of the summaries' subjects. It begins with ``SCHEDULE_STOPS``, so that they too expire
+at their ``kept_until``.
+"""
 OF_REQUEST: Final = "request_"
 """The prefix of the fields that identify the original request. They survive an edit."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RequestIdentity:
-    """What a later request must match to count as a repeat: the time, and one of the two hashes."""
+    """Identifies a request: a repeat has the same time, and the same content or request hash."""
 
     at: datetime
     content_hash: str = ""

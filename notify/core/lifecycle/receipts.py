@@ -19,7 +19,8 @@ from notify.core.text.untrusted_json import read_json
 from notify.errors import MessageError
 
 VERSION: Final = 1
-# These fields are published, and identify a receipt, only when they are set.
+# Unless they are set, these fields are left out of the published message, and out of the hash by
+# which the archive recognizes a duplicate receipt.
 OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe", "tenant")
 _OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
 
@@ -37,7 +38,9 @@ class ReceiptState(StrEnum):
     DELIVERED = "delivered"
     UNDELIVERED = "undelivered"
     OPTED_OUT = "opted_out"
-    """The recipient has complained or unsubscribed. Only with a ``reason`` is it undelivered."""
+    """The recipient has complained or unsubscribed. The message counts as undelivered only if the
+    receipt has a ``reason``.
+    """
     UNLISTED = "unlisted"
     """The provider's profile does not list this status, which is in the receipt's ``code``."""
 

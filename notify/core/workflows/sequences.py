@@ -1,9 +1,10 @@
 """The stored plan of a sequence: a series of timed steps, such as reminders, from one request.
 
-When a sequence is accepted, each step becomes an ordinary scheduled run (one workflow sent to one
-person). The *plan* keeps the steps' times, so that a repeated request does not compute them again.
-It also records whether the sequence was ended early, by an acknowledgement or a cancellation. The
-*first person* is the one for whom the sequence was started; steps can also go to others.
+When a sequence is accepted, each step becomes an ordinary scheduled request to send a workflow, as
+a *run* to one person or as a broadcast to a topic's subscribers. The *plan* keeps the steps' times,
+so that a repeated request does not compute them again. It also records whether the sequence was
+ended early, by an acknowledgement or a cancellation. The *first person* is the one for whom the
+sequence was started; steps can also go to others.
 
 A worker needs the plan only to keep the steps in order. If the plan is gone, it sends a step
 without regard to that order.
@@ -37,8 +38,9 @@ class SequenceState(StrEnum):
     ACKNOWLEDGED = "acknowledged"
     """Somebody has acknowledged it. Only the steps with `even_if_acknowledged` are still sent."""
     CANCELLED = "cancelled"
-    """It was declined, or cancelled by its id or by what its steps have in common, or its person
-    was erased."""
+    """It was declined by a reply, or cancelled, or its person was erased. A cancellation can name
+    its id, or something that covers its steps, such as a label.
+    """
     FINISHED = "finished"
     """Every step has ended, and nobody has acknowledged it."""
 
@@ -91,9 +93,8 @@ class SequenceEnding:
     """An acknowledgement or a cancellation. A cancellation by a reply is a decline.
 
     ``by`` names an API key or a console user, and never a recipient. ``how`` is the way in which
-    the ending came, such as a link or a reply. For these two, ``step`` is the step that was
-    answered, which shows who answered. ``reply`` is a hash by which a vendor's repeat of the reply
-    is recognized.
+    the ending came. If that was a link or a reply, ``step`` is the step that was answered, which
+    shows who answered. ``reply`` is a hash by which a vendor's repeat of the reply is recognized.
 
     ``while_cancelled`` marks an ending that came while a broader cancellation, such as one by
     label, covered the sequence. Such an ending keeps the steps stopped if that cancellation is
@@ -117,7 +118,7 @@ class SequenceEnding:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SequencePlan:
-    """What is stored of a sequence besides its steps. It has no variables and no addresses."""
+    """A sequence's steps with their times, and how it ended. It has no variables or addresses."""
 
     id: str
     sequence: str
@@ -185,7 +186,7 @@ class SequencePlan:
 
 
 def sequence_key(id: str) -> str:
-    """The hash of a sequence's id, by which its plan is stored, and its links name it."""
+    """The hash of a sequence's id. It is the plan's key, and is used in acknowledgement links."""
     return blake2b(id.encode(errors="replace"), digest_size=16).hexdigest()
 
 

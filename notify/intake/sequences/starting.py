@@ -28,7 +28,8 @@ from notify.stores.ledger.cancellations import ID
 
 _T = TypeVar("_T")
 
-# A repeat leaves out a step that would expire while it is being published.
+# A repeat leaves out a step that expires within this time, because it could expire while it is
+# being published.
 _MARGIN: Final = timedelta(seconds=5)
 _REUSED: Final = "The id was used for a sequence with another name, person or content"
 
@@ -69,7 +70,7 @@ class SequenceStart:
     result: StartedSequence | Exception | None = field(default=None, init=False)
 
     def preview(self) -> StartedSequence:
-        """Like ``run``, but stores nothing. For a test key, it does not read Redis either."""
+        """Like ``run``, but stores nothing. With a test API key, it does not read Redis either."""
         if not (self.builder.key and self.builder.key.test):
             _read([self])
         if isinstance(self.result, Exception):
@@ -97,8 +98,9 @@ class SequenceStart:
     def claim(self, taken_ids: Collection[str]) -> None:
         """Charges a new plan's steps to the API key's rate limit, unless the request is a repeat.
 
-        ``taken_ids`` are the step ids that are already in use. If a step has one, the request must
-        repeat an earlier start, and the plan is computed again from the time of that start.
+        ``taken_ids`` are the step ids that were already used with another time or other content. If
+        a step has one, the request is valid only as a repeat of an earlier start, and the plan is
+        computed again from the time of that start.
         """
         if taken := [each for each in self.steps if each.id in taken_ids]:
             self.new, self.is_duplicate = self._plan(self._earlier_start(taken)), True
@@ -124,13 +126,13 @@ class SequenceStart:
             if each.refusal and not self._was_just_ended(each):
                 raise each.refusal.with_id(self.result.plan.id)
         if self.is_duplicate:
-            # A cancellation made while a step was missing may expire before that step is due, so
-            # apply it to the step's schedule now.
+            # This repeat may have added steps that an earlier cancellation covers. Redis may forget
+            # that cancellation before they are due, so apply it to their schedules now.
             self.builder.scheduler.end_if_cancelled([each.id for each in self.steps])
         return self.result
 
     def _warnings(self) -> tuple[str, ...]:
-        """Returns a warning for each role whose person is not stored.
+        """Returns a warning for each role (a further recipient) whose person is not stored.
 
         That is no error, because the person may be stored before the step is due.
         """
@@ -283,7 +285,8 @@ def _read(starts: Sequence[SequenceStart]) -> None:
     for start, plan, own in zip(starts, plans, ids, strict=True):
         start.stored, start.people = plan.reply, {person_key(id): people[id].reply for id in own}
         if plan.reply is None and restore.reply.waiting:
-            # This may repeat a request whose plan was lost, and the people's zones may be missing.
+            # A new plan could be wrong until Redis is restored: the request may repeat one whose
+            # plan was lost, and the people's time zones may be missing.
             start.result = LedgerUnavailable("Redis has lost data, and is not restored yet")
 
 
@@ -317,7 +320,8 @@ def completable_until(step: PlannedStep, retention: float) -> datetime:
     """Returns the time until which a repeated request may still add a missing step.
 
     Adding it later could send it twice: Redis remembers a send only for ``retention`` seconds. The
-    time is also no later than the step's expiry, or ``DEFAULT_GRACE`` after it was due.
+    time is also no later than the step's expiry. A step without an expiry is given
+    ``DEFAULT_GRACE`` from when it was due.
     """
     last = step.expires_at or step.at + DEFAULT_GRACE
     return min(last, step.at + timedelta(seconds=retention))

@@ -137,7 +137,8 @@ class Mention:
     """A dead letter whose text names the person, but whose recipient hash is not theirs.
 
     ``theirs`` is true if the letter was nevertheless meant for the person: it is addressed to them
-    in an invalid spelling or in a run's ``to``, or it is unreadable and has no valid recipient.
+    in an invalid spelling or in a run's own addresses (``to``), or it is unreadable and has no
+    valid recipient.
     """
 
     seq: int
@@ -170,7 +171,7 @@ class LetterHead:
     copies: tuple[str, ...]
     listed: tuple[str, ...]
     about: str | None = None
-    """For a step of a timed workflow that goes to somebody else: the person whom it is about."""
+    """For a step of a sequence that goes to somebody else: the person whom it is about."""
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -181,7 +182,8 @@ class PrivacyStore(Database):
     """Finds and erases personal data in the archive.
 
     Callers describe a person by ``keys``, the hashes of their addresses; by ``people``, the hashes
-    of their ids; and by ``names``, a predicate that says whether a text names them.
+    of their ids; and by ``names``, a predicate that says whether a text names them. A person's
+    *name* here is any of their addresses or ids.
     """
 
     def letters(self, keys: Sequence[str], people: Sequence[str] = ()) -> Iterator[ArchivedLetter]:
@@ -417,7 +419,7 @@ class PrivacyStore(Database):
     def record_erasure(
         self, person: str, actor: str, letters: int, details: Mapping[str, int]
     ) -> None:
-        """Records an erasure. ``person`` identifies channel and recipient, and is not stored."""
+        """Records an erasure. ``person`` is the text to make the proof from, and is not stored."""
         salt = self.salt()
         row = _erasure_row(micros(datetime.now(UTC)), actor, proof(person, salt), letters, details)
         with self.writing() as connection:
@@ -495,7 +497,7 @@ def _erasure_row(
 
 def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequence[str]) -> bool:
     """Whether the record is to or from one of ``keys``, or is a message to one of ``people``."""
-    if record.kind is Kind.BROADCAST:  # A person may have its placeholder as their id.
+    if record.kind is Kind.BROADCAST:  # Its dummy recipient could equal a person's id.
         return False
     labels = InternalLabels(record.labels)
     return record.recipient_key in keys or labels.reply_from in keys or labels.person in people

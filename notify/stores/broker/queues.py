@@ -137,7 +137,7 @@ class SharedDepths:
         self._silent_until = 0.0
 
     def ready(self, queues: Sequence[str]) -> list[int]:
-        """Returns a count for each queue. All are 0 if RabbitMQ has just failed to answer."""
+        """Returns a count for each queue. All are 0 if any of the queues cannot be counted."""
         counts = [*map(self.counts, queues)]
         known = [each.ready for each in counts if each is not None]
         return known if len(known) == len(queues) else [0] * len(queues)

@@ -8,9 +8,10 @@ subscription in epoch microseconds.
     PREFIX:topics-of:PERSON   a sorted set of the same topics, for paged lists
     PREFIX:topic:TOPIC        a sorted set with "PERSON TIME ID" for each subscriber
 
-The hash is written through the change log (``changes``), so that it can be restored from SQL. The
-two sets are derived from it, and are in lexical order. PERSON is therefore a paging cursor that
-survives any change, and several topics can be merged without remembering who has been seen.
+Every write to the hash is also added to the change log (``changes``), which is copied to SQL so
+that the hash can be restored. The two sets are derived from the hash, and are in lexical order.
+PERSON is therefore a paging cursor that survives any change. And since all topics list people in
+the same order, merging their pages removes duplicates without remembering who has been seen.
 """
 
 import time

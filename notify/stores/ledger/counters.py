@@ -5,11 +5,13 @@ changed, the archiver process raises the counter in Redis, waits until that writ
 only then stores the value in the archive. So no restart or failover leaves Redis with a lower value
 than the archive has, and a lower value proves a loss.
 
-Ordinary traffic does not raise the counter, so a restored Redis cannot catch up unnoticed. Its
-values follow the clock, so no value is used again after both stores were restored.
+Ordinary traffic does not raise the counter, so a restored Redis cannot catch up unnoticed. The
+counter's values follow the clock, so no value is used twice, even if both Redis and the archive are
+restored.
 
 The main Redis, called "home", has its counter in the hash of ``stores.directory.loss_watch``. On a
-cluster, each partition of the ledger also has the counter, in its *marker* hash.
+cluster, the ledger (the state of every notification) is divided into partitions. Each of them also
+has the counter, in a hash called its *marker*.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,7 +28,8 @@ from notify.stores.redis.connection import Command, Script
 
 COUNTER_FIELD: Final = "counter"
 
-# Returns the counter in the hash KEYS[1], or -1 if ``moving`` has replaced that hash by a string.
+# Returns the counter in the hash KEYS[1], or -1 if that key is a string. The module ``moving``
+# makes it one when it moves the ledger to or from a cluster.
 _READ: Final = Script("""
 if redis.call('TYPE', KEYS[1])['ok'] == 'string' then return -1 end
 return tonumber(redis.call('HGET', KEYS[1], 'counter')) or 0
@@ -85,7 +88,8 @@ class DurableCounters:
             with suppress(ShardUnavailable):
                 partitions.wait_until_durable(own[0], settings)
                 durable += own
-        # A server that was restarted or replaced meanwhile has confirmed without having the value.
+        # Read the counters back: a server that was restarted or replaced during the wait reports
+        # durability although it may lack the new value.
         kept = [each for each, found in self._read(durable).items() if found >= value]
         if home in kept:
             partitions.run(home, _RAISE, [self._state], ["durable", 0, value])

@@ -125,7 +125,7 @@ class RecordReads(LedgerBase):
     def progress_of(self, summaries: Mapping[str, RecordSummary]) -> dict[str, Progress]:
         """Returns the ``Progress`` of each summarised record, from which a status is derived.
 
-        Only the records that are not sent have to be read.
+        The summary is enough for a sent notification, so only the other records are read.
         """
         sent = {
             id: Progress(state=State.SENT, generation=each.generation)

@@ -4,10 +4,10 @@ A claim is a worker's exclusive right to send a notification. A new Redis proces
 predecessor's last writes, and if a claim is among them, a redelivered message could be sent twice.
 Only the worker that made the claim can know of the loss.
 
-So each worker registers with a *note* in the hash ``PARTITION:workers`` of each of the ledger's
-partitions. The note is made durable before the worker's first claim, is renewed regularly, and is
-removed when the worker stops cleanly. After a restart, redelivered messages wait until the worker
-of each note has reported back:
+So each worker registers with a *note* in the hash ``PARTITION:workers`` of each partition of the
+ledger (the state of every notification in Redis). The note is made durable before the worker's
+first claim, is renewed regularly, and is removed when the worker stops cleanly. After a restart,
+redelivered messages wait until the worker of each note has reported back:
 
 - If every worker reports, and none has seen a write that Redis now lacks, no claim was lost.
 - Otherwise the restart *counts* as a loss. The script ``CLAIM`` then records an unknown outcome
@@ -99,7 +99,8 @@ class WorkerNotes:
             can_confirm = policy != "no" or self._settings.durability != "disk"
             if can_confirm and not self._durable.issuperset(own):
                 partitions.wait_until_durable(own[0], self._settings)
-                # A server that was replaced meanwhile has confirmed without having the notes.
+                # Write again to check that the notes are there: a server that was replaced during
+                # the wait reports durability although it may lack them.
                 if self._write(own, policy, is_confirmed):
                     raise LedgerUnavailable("it was restarted or replaced", server="Redis")
                 self._durable.update(own)

@@ -54,8 +54,8 @@ _LONGEST_PAUSE = 300.0
 _SHORTEST_PAUSE = 0.05
 # The first pause of a receiver that gives no response. It doubles after each trial that fails.
 _FIRST_SILENCE = 5.0
-# The number of unanswered sends in a row that pause a URL, and of such URLs that pause their
-# server.
+# A URL is paused after this many unanswered sends in a row, and a whole server after this many URLs
+# without an answer.
 _SILENT_URL = 3
 _SILENT_SERVER = 10
 # How long a notification waits while another notification is being sent as a trial.
@@ -70,9 +70,9 @@ Report = tuple[Mapping[str, Sample], Mapping[str, BreakerSettings]]
 class Limits:
     """The rate limits, throttles, pauses and breakers of all processes that share a Redis server.
 
-    Thread-safe. Every method is one atomic step and raises ``LedgerUnavailable``. Times are
-    seconds. Where a method takes ``unless``, that is the recipient's key in the suppression list:
-    if the key exists, nothing is taken or counted.
+    Thread-safe. A limit is checked and counted in one atomic step. Methods raise
+    ``LedgerUnavailable``. Durations are seconds. Where a method takes ``unless``, that is the
+    recipient's key in the suppression list: if the key exists, nothing is taken or counted.
     """
 
     def __init__(

@@ -1,9 +1,10 @@
 """Judges whether each provider of a channel is failing, and whether any working provider is left.
 
 ``notify providers``, the doctor, the console, the metrics and the advice in a status all use this
-judgment. It rests on a provider's circuit breaker, the operator's mode, and its *streaks*: series
-of failed notifications that no success has followed. A streak is *proven* if no unusual sender or
-destination explains it.
+judgment. It rests on a provider's circuit breaker, the mode that an operator has set (such as
+disabled), and its *streaks*: series of failed notifications that no success has followed. A streak
+is *proven* if the provider is at fault, and not an unusual sender or destination, such as a country
+that the provider does not serve.
 
 A failing provider raises a ticket, an alert that can wait. If no working provider is left for some
 messages, they are *stranded*, which pages somebody at once. That can affect a whole channel, a
@@ -71,8 +72,9 @@ def conditions_of(
     judged = {each.name: _Judged(channel, each, states[each.name]) for each in providers}
     found = {name: each.condition for name, each in judged.items()}
     own = [e for e in providers if not isinstance(e, CallbackProvider | EndpointProvider)]
-    # A provider with tenants' accounts has no standby, so it is judged alone. Its streaks count
-    # failing accounts instead of messages.
+    # Some providers send through the own accounts of tenants (customer organizations). The others
+    # cannot stand in for such a provider, so it is judged alone. Its streaks count failing accounts
+    # instead of messages.
     with_accounts = [each.name for each in own if each.has_accounts]
     for name in with_accounts:
         found[name] = replace(found[name], strands_purpose=_is_stranded([judged[name]]))
@@ -106,7 +108,8 @@ class _Judged:
         status = status_of(provider, state, urgent=True)
         self.is_off = state.mode != "enabled" or status.availability is Availability.EXHAUSTED
         self._takes_none = self.is_off or status.quota_reached or state.breaker != "closed"
-        # A half-open breaker may only be waiting for a message. The streaks know whether one fails.
+        # A half-open breaker may just be waiting for a message to test the provider with. So it
+        # counts as a failure only for a provider that has no streaks to judge by.
         is_tripped = self._is_open or (state.breaker != "closed" and not has_streaks(provider))
         reasons = _without_narrower(self._streaks)
         reasons += [streaks.rejections] if streaks.rejections else []
@@ -148,7 +151,8 @@ class _Judged:
 
 def _is_stranded(group: Sequence[_Judged], country: str = "") -> bool:
     """Whether no provider of a group works, and at least one of them has an alarming failure."""
-    # A standby that has never sent cannot tell which destinations are unusual, but the others can.
+    # A provider without any success cannot tell whether the destination causes its failures. They
+    # count only if no provider of the group blames the destination.
     is_usual = not any(each.blames_destinations(country) for each in group)
     none_works = all(each.is_unusable(country) for each in group)
     return none_works and any(each.is_alarming(country, with_untested=is_usual) for each in group)

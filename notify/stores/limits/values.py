@@ -50,7 +50,9 @@ class Granted:
     before: str
     after: str
     lease_end: str = ""
-    """With a quota: the time that the quota takes as the send's end, until the send is released."""
+    """Set only if the provider has a quota (a limit per rolling period): when the reservation
+    expires. The quota counts the send at that time, until ``release`` gives the actual time.
+    """
 
     @property
     def at(self) -> float:
@@ -90,10 +92,11 @@ class Sample:
     ``ok`` and ``failed`` count the sends that began since the breaker last changed, including a
     trial. ``late_ok`` and ``late_failed`` count the sends that began earlier. These appear in the
     statistics, but the breaker ignores them, because they say nothing about the provider's present
-    condition. A refused retry counts as late too.
+    condition. A retry whose result is "error" or "refused" also counts as late, because the message
+    itself may be at fault.
 
-    ``refused`` is the part of ``failed`` that a message may have caused, and ``seconds`` the sum of
-    all latencies. ``results`` are for the streaks.
+    ``refused`` counts those of the ``failed`` sends whose result is "error" or "refused".
+    ``seconds`` is the sum of all latencies. ``results`` are for the streaks.
 
     ``trial`` is the result of a trial, if there was one. ``bypass`` is the result of an urgent send
     that has passed an open breaker.
@@ -135,8 +138,9 @@ class ProviderState:
     the breaker does.
 
     ``ok``, ``failed`` and the mean ``latency_ms`` cover the breaker's window. ``rate`` is sends per
-    second over the last ten full seconds, or since the first of them with a send. ``daily_used`` is
-    in units of cost, and ``in_flight`` counts the sends that hold a place of the concurrency limit.
+    second over the last ten full seconds, not counting idle seconds before the first send.
+    ``daily_used`` is in units of cost, and ``in_flight`` counts the sends that hold a place of the
+    concurrency limit.
 
     After the provider has asked us to slow down, ``pause_left`` is the rest of the pause in
     seconds, and ``factor`` (0.05 to 1) is the share of the usual rate that is allowed.
@@ -162,9 +166,9 @@ class ProviderState:
     daily_normal: float = 0.0
     """The part of ``daily_used`` that was not urgent."""
     refusing: bool = False
-    """Whether the breaker is open or half open only for failures that messages may have caused."""
+    """Whether the breaker is open or half open only for "error" and "refused" results."""
     bypass_in: float = 0.0
-    """The seconds until an urgent notification may pass such a breaker again."""
+    """The seconds until an urgent notification may again pass a ``refusing`` breaker."""
     rate_reached: bool = False
     """Whether sends are waiting for a slot of the rate."""
     quota_reached: bool = False
@@ -173,7 +177,7 @@ class ProviderState:
 
     @property
     def slowed(self) -> bool:
-        """Whether sends need a reservation even if the account has no configured limits."""
+        """Whether sends need a reservation even if the provider has no configured limits."""
         return self.factor < 1 or self.pause_left > 0
 
 

@@ -31,8 +31,9 @@ _TIMEOUT: Final = 5.0
 _CHILD_TIMEOUT: Final = 30.0
 _CHILD: Final = f"from {__name__} import print_progress; print_progress()"
 _META: Final = "SELECT name, value FROM meta"
-# The newest changes to people, preferences and so on. At most one page of them can be archived and
-# still be in Redis's log, so reading one more finds a change that Redis must have counted.
+# Selects the newest changes to people, preferences and so on. The archiver copies them from a log
+# in Redis, a page at a time, and Redis then notes that they are archived. Reading one more than a
+# page therefore finds a change that Redis must have noted, unless it has lost data.
 _NEWEST: Final = (
     f"SELECT seq, subject, entry FROM consent_changes ORDER BY seq DESC LIMIT {PAGE + 1}"
 )

@@ -28,7 +28,8 @@ def rewrite_append_only_file(redis: SharedRedis) -> str | None:
         try:
             if not int(client.info("persistence").get("aof_enabled", 1)):
                 return None
-            # A rewrite that has already begun copies the data as they were then.
+            # A rewrite that is already running may still copy the deleted data, so wait for its end
+            # and start a new one.
             while _await_rewrite(client, deadline):
                 if _begin_rewrite(client):
                     if info := _await_rewrite(client, deadline):

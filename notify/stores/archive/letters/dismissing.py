@@ -59,7 +59,7 @@ def lock_replays(connection: Connection) -> None:
 def count_dismissible(
     archive: Database, wanted: DeadLetterFilter | Sequence[int]
 ) -> dict[str, int]:
-    """Counts the open letters among the selected ones by reason, largest count first.
+    """Counts the letters that ``dismiss`` would dismiss, by reason, largest count first.
 
     ``wanted`` is a filter, or the numbers of letters. Raises ``StoreUnavailable``.
     """

@@ -25,7 +25,7 @@ _MAX_TEXT: Final = 256
 # Times are microseconds.
 _QUARTER_HOUR: Final = 900_000_000
 _MAX_CLOCK_SKEW: Final = 86_400_000_000
-# Of several letters of one generation, the record shows the one whose state is furthest right.
+# Of several letters of one generation, the record shows the one whose state comes last here.
 _STATES: Final = ("cancelled", "failed", "unknown")
 
 

@@ -104,7 +104,7 @@ def advance_counter(archive: Database, known: int, since: datetime | None) -> It
 
 
 def _raise_checkpoint(archive: Database, number: int) -> None:
-    # The identity comes first: an archive with a checkpoint but no identity would be taken for one
-    # that release 0.5 has written.
+    # Store the number that identifies this archive first. An archive with a checkpoint but without
+    # that identity would be taken for one that release 0.5 has written.
     ensure_identity(archive)
     raise_meta(archive, {CHECKPOINT: number})

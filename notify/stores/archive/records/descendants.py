@@ -59,7 +59,9 @@ from notify.stores.archive.schema import (
 )
 
 StateCounts = Counter[tuple[str, str | None]]
-"""Counts by channel and state. The state is None for a replay that has no record yet."""
+"""Counts by channel and state. The state is None for a failed notification that an operator has
+sent again (a *replay*), until that send has a record.
+"""
 
 _RECORDS: Final = NOTIFICATIONS.c
 _INDEX: Final = NOTIFICATION_LABELS.c
@@ -210,9 +212,10 @@ def descendant_ids(archive: Database, id: str) -> list[str]:
 def open_failures(
     archive: Database, id: str, *, limit: int, cancelled_at: datetime | None = None
 ) -> list[NotificationRecord]:
-    """Returns descendants that have failed unintentionally, and whose dead letter is not closed.
+    """Returns the failed descendants whose dead letters nobody has dealt with yet.
 
-    If the family was cancelled at ``cancelled_at``, only those that were replayed afterwards count.
+    Those that ended for one of the ``INTENDED_REASONS`` are left out. If the family was cancelled
+    at ``cancelled_at``, only those that were replayed afterwards count.
     """
     reason, states = func.coalesce(_RECORDS.reason, ""), (*FAILED_STATES, State.SKIPPED)
     is_open = (
@@ -333,7 +336,7 @@ def _links(id: str) -> Any:
 
 
 def _carrying_digests(id: str) -> Select[Any]:
-    """Selects the digests that have sent no message without the broadcast's item."""
+    """Selects the digests that include the broadcast's item in all of their messages."""
     links = _links(id)
     digests = select().select_from(links).join(NOTIFICATIONS, _RECORDS.id == links.c.digest)
     return digests.where(_LATEST, links.c.digest_missed == "")
@@ -362,7 +365,8 @@ def _conflicts(id: str, *columns: Any) -> Select[Any]:
     own = select(*columns).select_from(LABELS)
     own = own.where(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id))
     of_digests = select(*columns).select_from(links)
-    # With a constant name, SQLite would start from the letters of all runs.
+    # The CASE hides that the label's name is a constant. Otherwise SQLite would start from all
+    # letters with that label, which are those of all runs.
     name = case((links.c.digest != "", RUN_LABEL))
     named = (LABELS.c.name == name) & (LABELS.c.value == links.c.digest)
     parts = []

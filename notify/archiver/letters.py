@@ -51,7 +51,9 @@ class CountedArchive:
         # A heartbeat is a synthetic message that tests a queue, so a dead one is not worth keeping.
         kept = [letter for letter in letters if letter.kind is not Kind.HEARTBEAT]
         metrics.heartbeats_dropped.inc(len(letters) - len(kept))
-        if not kept:  # Letters that could not be stored may have been published again since.
+        # Reset the age of the oldest unstored letter: ``Redriver`` may have published the letters
+        # of a failed batch again since.
+        if not kept:
             self._oldest = None
             return 0
         self._oldest = min(letter.dead_at for letter in kept)
@@ -99,7 +101,8 @@ class Redriver:
     A starting RabbitMQ node runs its delay queues before it has restored all bindings, so a retry
     can be unroutable although its queue exists. Such a retry is published directly to its queue.
 
-    If a publish is not confirmed, the letter is stored, as are the batch's others for that queue.
+    If a publish is not confirmed, the letter is stored, and so are the batch's remaining letters
+    for the same queue.
     """
 
     def __init__(self, archive: Archive[DeadLetter], publisher: Publisher) -> None:

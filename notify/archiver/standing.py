@@ -1,9 +1,11 @@
 """Makes sure that an archiver process works only while its archive is the site's.
 
-A site's Redis belongs to exactly one archive (SQL database). An archiver that is configured with
-another one would split the site's data between the two. This module gathers what Redis and the
-archive know, asks ``ownership`` for a verdict, and lets the archiver start, wait or stop. It also
-renews the archiver's note in Redis, a sign of life by which other archivers detect a conflict.
+An archiver moves data from Redis and RabbitMQ into the archive, an SQL database. The Redis of a
+site (one installation of Notify) belongs to exactly one archive, and stores that archive's
+identity. An archiver that is configured with another archive would split the site's data between
+the two. This module gathers what Redis and the archive know, asks ``ownership`` for a verdict, and
+lets the archiver start, wait or stop. It also renews the archiver's note in Redis, a sign of life
+by which other archivers detect a conflict.
 """
 
 import logging
@@ -90,7 +92,7 @@ class ArchiverStanding:
         return OtherArchive(rivals=tuple(owners)) if owners else MayWork()
 
     def require(self) -> None:
-        """Raises ``Unavailable`` unless this archiver may bind Redis to its archive."""
+        """Raises ``Unavailable`` unless this archiver may store its archive's identity in Redis."""
         if not isinstance(verdict := self.check(), MayWork):
             raise StoreUnavailable(verdict.reason)
 
@@ -100,7 +102,10 @@ class ArchiverStanding:
             self.require()
 
     def renew(self) -> None:
-        """Renews the archiver's note in Redis, with the archive's health, even if that is down."""
+        """Renews the archiver's note in Redis, which includes the archive's health.
+
+        This does not use the archive, so it works while the archive is down.
+        """
         if own := self._working:
             note = replace(own, problem=self.health.problem, is_restored=self.health.is_restored)
             with suppress(Unavailable):
@@ -109,8 +114,8 @@ class ArchiverStanding:
     def jobs(self, stop: threading.Event) -> dict[str, Job]:
         """Returns the jobs that renew the note and repeat the check.
 
-        If Redis passes to another archive, the check ends the process, which then waits after its
-        restart.
+        If Redis is taken over by archivers that use another archive, the check ends this process.
+        After its restart, the process waits.
         """
 
         def checking(on_alive: Callable[[], None]) -> None:
@@ -139,7 +144,8 @@ class ArchiverStanding:
 
     def _admit(self) -> AdmissionVerdict:
         stores, meta = self._stores, ensure_identity(self._stores.database)
-        if isinstance(self._verdict, MayWork):  # ``look`` returns this if Redis does not respond.
+        # Judge by the archive alone first. ``look`` returns that verdict if Redis does not respond.
+        if isinstance(self._verdict, MayWork):
             self._verdict = judge_without_redis(meta)
         facts = self._gather(meta)
         match verdict := judge_admission(facts):
@@ -158,7 +164,8 @@ class ArchiverStanding:
     def _gather(self, meta: Mapping[str, int]) -> AdmissionFacts:
         try:
             own, roll = self._describe(meta), self._stores.archivers.read()
-        except Unavailable:  # Other archivers could not renew their notes either.
+        # Start watching the notes afresh, since other archivers could not renew theirs either.
+        except Unavailable:
             self._first_look, self._has_seen_outage = None, True
             raise
         began, first = self._first_look = self._first_look or (self._clock(), roll)

@@ -56,7 +56,8 @@ def find_conflict(stores: Stores, meta: Mapping[str, int], *, copies: bool = Fal
 def require_site_archive(stores: Stores, *, copies: bool = False) -> None:
     """Raises ``StoreUnavailable`` if the configured archive is not the site's.
 
-    Call this before anything that binds Redis to the archive, or moves Redis's data there.
+    Call this before anything that stores the archive's identity in Redis, or moves Redis's data to
+    the archive.
     """
     if conflict := find_conflict(stores, read_meta(stores.database), copies=copies):
         raise StoreUnavailable(conflict)

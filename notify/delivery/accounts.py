@@ -57,9 +57,10 @@ class TenantAccounts:
         self._open.cache_clear()
 
     def read(self, id: str, envelope: Envelope) -> OwnAccounts | PermanentFailure | None:
-        """Returns the accounts that this tenant's message must use, or None if it has none.
+        """Returns the tenant's accounts that the message must use, or why it cannot be sent.
 
-        Raises ``LedgerUnavailable``.
+        ``id`` is the tenant's id. Returns None if no account applies, so that the message uses the
+        site's own providers. Raises ``LedgerUnavailable``.
         """
         accounts, health = self._stores.accounts.read(id)
         providers = self._providers
@@ -133,8 +134,8 @@ class TenantAccounts:
         counts = not (evidence in _HARMLESS or failure.is_blocked)
         if not (counts or reservation.account_trial):
             return
-        # A retry that is refused again may be at fault itself, so it does not count for the
-        # breaker.
+        # If a retry is refused, the cause may be the message and not the account. So a retry counts
+        # for the breaker only if it shows an outage, or is the breaker's trial.
         result: str = breaker_result(failure, reservation.first_attempt)
         is_evidence = result == "failed" or reservation.first_attempt or reservation.account_trial
         account.has_failed = True
@@ -149,9 +150,10 @@ class TenantAccounts:
             )
             if not (since and counts):
                 return
-            # The provider as a whole counts as failing only after failures under three different
-            # names. So one tenant's failures share a name, unless the provider has refused the
-            # site's own credentials.
+            # The provider as a whole counts as failing after three distinct failures, and failures
+            # with the same ``name`` count as one. All of a tenant's failures get one name, so that
+            # a single tenant cannot cause that. The exception is a refusal of the site's own
+            # credentials, which concerns everybody.
             name = f"tenant {account.tenant}"
             is_shared = not (account.stored.has_secrets or account.problem)
             if is_shared and is_denial and failure.fault is FaultScope.OUTAGE:

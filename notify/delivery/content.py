@@ -59,7 +59,8 @@ class _Waiting(NamedTuple):
 class ContentKeeper:
     """Buffers copies of sent messages, and publishes them in a thread. Thread-safe.
 
-    ``publisher`` must not be shared with deliveries, because RabbitMQ may close its channel.
+    ``publisher`` must not be the one that deliveries use, because RabbitMQ closes the AMQP channel
+    if it refuses a publish, for example for a missing permission.
     """
 
     def __init__(
@@ -171,7 +172,7 @@ def _why(error: Exception) -> str:
 def _person_of(message: Notification) -> str | None:
     if recipient_kind(message.channel) is PERSON_ID:
         return person_key(message.recipient)
-    # Validate the label, because any publisher can write it.
+    # Validate the label with the person's hash, because any publisher can write it.
     label = InternalLabels(message.labels).person
     return label if label and KEY_PATTERN.fullmatch(label) else None
 

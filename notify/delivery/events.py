@@ -5,9 +5,9 @@ endpoints for some types of event. A worker handles the event here, and publishe
 each endpoint that wants it. The module ``endpoints`` then sends these. For a disabled endpoint, the
 delivery goes straight to the dead letters, from where it can be resent later.
 
-Ids, cancellations and replays work as for a broadcast. But a tenant has few endpoints, so no
-progress is stored: after a crash every delivery is published again with the same id, and workers
-drop the duplicates.
+A delivery's id is derived from the event's, and cancelling the event cancels its deliveries. A
+tenant has few endpoints, so no progress is stored: after a crash every delivery is published again
+with the same id, and workers drop the duplicates.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -86,7 +86,8 @@ class EventPipeline(EvaluatingPipeline):
 
     def lost_children(self, repeat: Envelope) -> list[Copy]:
         event = repeat.notification
-        # An event that was restored from the SQL archive does not list its deliveries.
+        # If the event's record in Redis was restored from the SQL archive, it does not list the
+        # deliveries. Derive their ids from the tenant's endpoints instead.
         if not (ids := self.ledger.run_messages(event.id)):
             endpoints = self.stores.endpoints.of_tenant_command(event.tenant or "")
             self.stores.redis.execute(endpoints)

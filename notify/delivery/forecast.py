@@ -110,7 +110,8 @@ def _forecast(facts: ClaimFacts) -> Forecast:
 def _is_not_stored(facts: ClaimFacts) -> bool:
     """Whether the message goes to an address that the stored person does not have.
 
-    This concerns only an address that was given in the request's ``to``, which no worker checks.
+    This applies only if the request gave the address in its field ``to``. A worker sends to such an
+    address without comparing it with the person's, so the operator gets a warning.
     """
     message, person = facts.envelope.notification, facts.person
     channel = message.channel

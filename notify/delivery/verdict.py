@@ -3,13 +3,15 @@
 Much can change while a notification is queued: it can be cancelled or expire, and its recipient can
 opt out, be suppressed (blocked) or have their data erased. So just before sending, a worker claims
 (locks) the id in Redis, reads the current data into ``ClaimFacts``, and calls ``judge``. The checks
-depend on the notification's kind, such as a plain message, a run (one workflow sent to one person),
-a message that a run has made, or a tenant's event.
+depend on the notification's kind: a plain message, a run (one workflow sent to one person), a
+message that a run has made, a digest (several runs combined), a broadcast (runs for many people),
+or an event for the webhook endpoints of a tenant (a customer organization).
 
-Erasure is checked before any other reason to end, so that no dead letter keeps the content of an
-erased person. It is not checked for kinds whose recipient is only a placeholder, such as a
-broadcast. Last comes the check whether the notification is so old that Redis may have forgotten a
-reason to stop it, because any reason that Redis still knows is more precise.
+Erasure is checked before any other reason to end, so that no dead letter (the stored copy of a
+failed notification) keeps the content of an erased person. It is not checked for kinds whose
+recipient is only a placeholder, such as a broadcast. Last comes the check whether the notification
+is so old that Redis may have forgotten a reason to stop it, because any reason that Redis still
+knows is more precise.
 """
 
 from collections.abc import Mapping, Sequence
@@ -68,11 +70,15 @@ class ClaimFacts:
     retentions: Retentions
     recipient: RecipientStatus
     unreserved: PermanentFailure | None = None
-    """Why no provider was reserved, or why an undelivered message must not be sent again."""
+    """Why the worker holds no provider for this send, if it holds none.
+
+    For a message that a provider has reported as undelivered, this can also be the reason why no
+    other provider may try it.
+    """
     allowed: bool = True
     """Whether the address is on the site's allowlist; True if the site has none."""
     cancelled: str = ""
-    """The text of a cancellation that covers the notification."""
+    """The description of the cancellation that applies to the notification, if any."""
     restoring: bool = False
     """Whether Redis is being restored, so that missing people, tenants or topics may come back."""
     person: Person | None = None
@@ -97,7 +103,7 @@ class ClaimFacts:
 
 
 class Proceed:
-    """The verdict to send the notification, or to publish a parent's children."""
+    """The verdict to send the notification, or to publish the notifications that it expands to."""
 
 
 class AwaitRestore:
@@ -105,9 +111,10 @@ class AwaitRestore:
 
 
 class NewSender(NamedTuple):
-    """The verdict to queue a message again as ``envelope``, because its tenant has another sender.
+    """The verdict to queue a message again as ``envelope``, so that a provider is chosen anew.
 
-    The choice of a provider depends on an email's sender, and on the tenant's accounts.
+    The tenant's sender address or its accounts at providers have changed, and the choice of a
+    provider depends on both.
     """
 
     envelope: Envelope
@@ -147,7 +154,8 @@ def _too_old(facts: ClaimFacts) -> PermanentFailure | None:
     """
     envelope = facts.envelope
     for guard in outlived(envelope, facts.now, facts.retentions, facts.history):
-        # An interrupted run may have published a message that its history lacks.
+        # An interrupted run may have published a message that its history lacks, so report the risk
+        # of a duplicate instead.
         if guard is Guard.RUN_STEPS and facts.interrupted:
             guard = Guard.CLAIMS
         if not (guard is Guard.DIGEST_ITEMS and facts.has_items):
@@ -193,7 +201,8 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
     # The message has a run's labels but no person, so another program must have published it.
     if person is None:
         return _erased(facts) or _stopped(facts) or _judge_plain(facts)
-    # An address that was erased for a former owner may belong to this person now.
+    # Ignore the erasure of an address that this person has now, because that erasure may have
+    # concerned a former owner of the address.
     is_erased = facts.recipient.erased and not person.has(message.channel, message.recipient)
     if is_erased or person.erased_since(message.created_at):
         return _ERASED
@@ -214,8 +223,8 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
 
 def _judge_run(facts: ClaimFacts) -> Verdict:
     failure = _stopped(facts)
-    # Let an expired run proceed to its workflow, because its current step may have reached the
-    # person.
+    # An expired run does not end here. Its current step may have reached the person, and only the
+    # evaluation of its workflow can tell.
     if failure and failure is not EXPIRED:
         return failure
     missing = _lost_tenant(facts)
@@ -238,10 +247,11 @@ def _judge_event(facts: ClaimFacts) -> Verdict:
 
 def _judge_delivery(facts: ClaimFacts) -> Verdict:
     target = facts.endpoint
-    # Wait even if the webhook is urgent, because Redis may have a former URL or secret, or none.
+    # During a restore, even an urgent webhook waits, because Redis may have an outdated URL or
+    # secret for the endpoint, or none.
     if facts.restoring:
         return AWAIT_RESTORE
-    # A later endpoint may have the id of a deleted one.
+    # An endpoint that is newer than the notification has only reused a deleted endpoint's id.
     if target is None or target.endpoint.created_at > facts.envelope.notification.created_at:
         return Skipped(Reason.ENDPOINT_DELETED, "its endpoint or its tenant was deleted")
     if failure := _stopped(facts):
@@ -271,8 +281,8 @@ def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
         return facts.unreserved
     failure, is_optional = suppression.failure, facts.category and not facts.category.required
     if is_optional and (suppression.protected or suppression.scope != "all"):
-        # This code tells the run that the person did not want it, which is not a failure to reach
-        # them.
+        # The error code tells the run that the person has opted out of this message, so that the
+        # run does not count it as a failure to reach them.
         failure.code = Reason.OPTED_OUT.value
     return failure
 

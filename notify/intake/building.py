@@ -106,8 +106,8 @@ def _is_secret(request: SendRequest, templates: "Templates | None") -> bool:
     """Whether the request's template is marked as secret, as one with a login code is."""
     if templates is None or not isinstance(request.template, str):
         return False
-    # A prerendered run, as from a schedule, is not checked here: the router reads its template
-    # anyway.
+    # A run that was built earlier, such as a schedule's, is not checked here, because the router
+    # reads its template anyway.
     is_read = request.needs_rendering or request.channel != PERSON
     return is_read and templates.is_secret(request.template)
 
@@ -176,8 +176,9 @@ def occurrence_variables(template: "Template", planned: datetime, tz: tzinfo) ->
         "occurrence_planned": local.isoformat(),
         "occurrence_date": local.date().isoformat(),
         "occurrence_time": f"{local:%H:%M}",
-        # Templates written for release 0.1 may declare these two. Every scheduler process must
-        # render the same content for one id, so they always say that the send was on time.
+        # Templates written for release 0.1 may declare the next two variables. Their values always
+        # say that the send was on time, because every scheduler process must render the same
+        # content for one id.
         "occurrence_actual": local.isoformat(),
         "occurrence_lag": "0",
     }
@@ -214,7 +215,8 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     elif notification.tenant is not None and not _may_have_tenant(notification):
         raise InvalidNotification("tenant", f"is not used by channel {notification.channel}")
     prepared = prepare_sms(notification, settings)
-    # An application's own configuration has no providers, so only the worker can check this.
+    # Check the providers' size limits. An application's own configuration lists no providers, so in
+    # that case the worker is the first to check them.
     if prepared.kind in (Kind.PLAIN, Kind.MESSAGE):
         check_fits(channel.providers, prepared)
     return prepared

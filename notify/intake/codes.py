@@ -22,9 +22,9 @@ def urgent_if_code(notification: Notification, templates: "Templates | None") ->
     """Returns an urgent copy of a login code of normal priority, or else the same notification.
 
     A notification is a code if it has one recipient, and its template is marked as secret and
-    expires after at most ``LONGEST_CODE``. One that will be collected into a digest (a summary of
-    several) is never a code. Call this just before publishing, because an API key's permissions and
-    a stored schedule must use the priority that was requested.
+    expires after at most ``LONGEST_CODE``. A workflow that has a digest (a summary of several
+    notifications) is never treated as a code. Call this just before publishing, because an API
+    key's permissions and a stored schedule must use the priority that was requested.
     """
     if notification.priority != "normal" or not InternalLabels(notification.labels).is_secret:
         return notification

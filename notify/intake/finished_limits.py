@@ -26,7 +26,7 @@ RECIPIENTS_PER_TOKEN: Final = 50
 
 An ordinary email with ``cc`` and ``bcc`` can have this many addresses, and costs one token too.
 """
-# Bytes of a stored notification that are left for its other fields.
+# The bytes of a queued notification that are reserved for the fields besides the email.
 _OTHER_FIELDS: Final = 65_536
 # The stored size of a byte in base64, with its line breaks.
 _BASE64_GROWTH: Final = 1.41

@@ -56,8 +56,9 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
-    # Reserved labels are refused, except the one that this key's own settings add. A schedule that
-    # the key has stored already has that label when it is authorized again.
+    # Labels that only Notify may set are refused. The exception is the label that is added below
+    # for a key with ``required_email_always``: a stored schedule already has it when the schedule
+    # is authorized again.
     always = {REQUIRED_ALWAYS_LABEL: "true"} if key.required_email_always else {}
     for name in _RESERVED_LABELS:
         if name in request.labels and name not in always:
@@ -69,7 +70,7 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
     recipient = request.recipient
     if not (request.tenant and is_event_request(request) and "endpoints" in key.scopes):
         recipient = checked_recipient(request.channel, recipient, settings)
-    # ``replace`` would take twice as long for so many fields.
+    # ``dataclasses.replace`` would take twice as long for so many fields.
     values = dict(zip(_REQUEST_FIELDS, _request_values(request), strict=True))
     values["id"] = checked_id(key, request.id, _longest_id(request))
     values |= {"recipient": recipient, "priority": priority}
@@ -130,7 +131,7 @@ def authorize_tenant(run: Notification, tenant: Tenant, key: ApiKey) -> None:
     """Checks that a notification's tenant exists, and that the key may use the tenant's sender.
 
     A tenant is a customer on whose behalf the application sends. Its sender address is checked only
-    for a notification to the channel ``person`` that names no sender itself. Raises
+    for a workflow sent to a person (the channel ``person``) that names no sender itself. Raises
     ``InvalidNotification`` for an unknown tenant, and ``NotAllowed`` for its sender.
     """
     if not tenant.stored:

@@ -1,9 +1,10 @@
 """Remembers which items of in-app inboxes were deleted, so that they do not come back.
 
 Items reach the SQL archive through a queue, and the archiver (the process that stores them) drops a
-queued copy of an item that is listed here. A withdrawal deletes all the items of one sender: a run
-(one workflow sent to one person), a digest of several runs, or a broadcast to many people. The
-archiver carries a withdrawal out in the background. The keys in Redis are:
+queued copy of an item that is listed here. A withdrawal deletes all the items that came from one
+source, called their sender: a run (one workflow sent to one person), a digest of several runs, or a
+broadcast to many people. The archiver carries a withdrawal out in the background. The keys in Redis
+are:
 
     inbox-deleted:HASH    a time in microseconds; items that were accepted up to then are deleted.
                           HASH stands for a person and an item's id, or for a withdrawn sender
@@ -68,9 +69,9 @@ class InboxDeletions:
     ) -> None:
         """Records the deletion of these items for ``keep`` seconds.
 
-        A deletion covers each item with that id that is accepted up to ``retention`` seconds after
-        the time in ``sent`` (by default now), and at least up to now. After that, the id may be
-        reused.
+        An id can be used for a new item ``retention`` seconds after it was sent, and the deletion
+        must not apply to that new item. So it applies to the items that are accepted before then,
+        or before now if that is later. ``sent`` has the send times by id; the default is now.
         """
         now, commands = site_now(), []
         for id in ids:

@@ -47,7 +47,7 @@ class Sessions:
             self._client.delete(self._sessions + session)
 
     def count_guess(self, user: str, seconds: int) -> int:
-        """Counts a login attempt and returns the count, which ends ``seconds`` after the first."""
+        """Counts a login attempt, and returns the count. It resets ``seconds`` after the first."""
         key = self._guesses + user
         with translated(self._client), self._client.pipeline() as transaction:
             transaction.set(key, 0, ex=seconds, nx=True)
@@ -66,12 +66,19 @@ class Sessions:
             self._client.delete(self._guesses + user)
 
     def begin_form(self, change: str, seconds: int) -> bool:
-        """Locks the named change for up to ``seconds``. False if another request has the lock."""
+        """Takes a lock for up to ``seconds``, so that a form is not carried out twice at once.
+
+        ``change`` identifies what the form would change. Returns False if another request has the
+        lock.
+        """
         with translated(self._client):
             return bool(self._client.set(self._turns + change, "", ex=seconds, nx=True))
 
     def end_form(self, change: str, results: Mapping[str, FormResult], seconds: int) -> None:
-        """Stores the results under their names for ``seconds``, and releases the change's lock."""
+        """Keeps ``results`` for ``seconds``, and releases the lock that ``begin_form`` took.
+
+        The keys of ``results`` are the names by which ``form_results`` finds them.
+        """
         with translated(self._client), self._client.pipeline(transaction=False) as pipeline:
             for name, result in results.items():
                 pipeline.set(self._results + name, json.dumps(asdict(result)), ex=seconds)

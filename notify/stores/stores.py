@@ -277,7 +277,10 @@ class Stores:
 
     @_Once
     def database(self) -> "Database":
-        """Raises ``StoreUnavailable``, as do the stores built on it; the next use tries again."""
+        """The SQL database, whose connections all SQL stores share.
+
+        Raises ``StoreUnavailable``, as do those stores' properties. The next use tries again.
+        """
         from notify.stores.archive.database import Database
 
         with ExitStack() as on_failure:

@@ -2,8 +2,8 @@
 
 Some notifications are parents: a broadcast publishes a child for each person in its audience, and
 an event a child for each webhook endpoint. This is called a fan-out. A parent that is submitted
-again also republishes those of its children that were lost. The code for all three cases uses this
-module to publish the children and to write the parent's history.
+again republishes those of its children that were lost. This module has what the code for these
+tasks shares: it publishes the children, and builds the entries of the parent's history.
 
 Every worker loads this module, so it must not import the templates.
 """
@@ -51,7 +51,7 @@ class Continuing:
 
 
 def publish_all(publisher: Publisher, messages: Iterator[Outgoing]) -> None:
-    """Makes and publishes messages in a thread, and returns when RabbitMQ has confirmed all."""
+    """Consumes and publishes ``messages`` in a thread, and waits until RabbitMQ confirms all."""
 
     def publish() -> None:
         for result in publisher.publish_many(messages):
@@ -62,7 +62,7 @@ def publish_all(publisher: Publisher, messages: Iterator[Outgoing]) -> None:
 
 
 def member_message(parent: Envelope, member: Notification, now: datetime) -> tuple[str, Message]:
-    """Returns the exchange and the AMQP message with which to publish a parent's child."""
+    """Returns the exchange and the AMQP message with which to publish the child ``member``."""
     # The child gets the parent's queueing time, so that a cancellation of the parent covers it too.
     envelope = Envelope(
         notification=member,
@@ -78,14 +78,15 @@ def summary_event(
 ) -> HistoryEntry:
     """Returns the last entry of a parent's history.
 
-    The entry's code has the numbers of children published, members excluded, and members in all.
+    Its ``code`` has three numbers, such as "9,1,10": the children that were published, the members
+    of the audience who were excluded, and the size of the audience.
     """
     counts = f"{progress.published},{progress.excluded},{progress.audience}"
     return event_entry(HistoryEvent(HistoryKind.BROADCAST, detail, counts), parent, now)
 
 
 def event_entry(event: HistoryEvent, envelope: Envelope, now: datetime) -> HistoryEntry:
-    """Returns the entry under which a parent's history stores an event."""
+    """Converts a ``HistoryEvent`` to the entry that is stored in a notification's history."""
     return HistoryEntry(
         generation=envelope.generation,
         attempt=envelope.attempt,

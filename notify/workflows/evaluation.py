@@ -53,7 +53,8 @@ class Evaluation:
     is_demoted: bool
     """Whether the category counts as optional (the person may opt out) even if it is required.
 
-    That is so if the template's current files do not name it, but only an earlier version does.
+    That is the case if the category comes from an earlier version of the template, and the current
+    files name another category or have been removed.
     """
     state: RunState
     now: datetime
@@ -74,7 +75,10 @@ class Evaluation:
     unfit_texts: dict[str, HistoryEvent] = field(default_factory=dict, repr=False)
     """By message id, the history event which says that default texts replaced the tenant's own."""
     steps_version: Template | None = None
-    """The earlier version from which ``workflow`` has its steps, if the newest does not fit."""
+    """The earlier template version from which ``workflow`` takes its steps, if any.
+
+    It is set if the newest steps need content or variables that this run lacks.
+    """
     answers: dict[str, bool] = field(default_factory=dict)
     """The results of the steps' conditions that this evaluation has worked out."""
     condition_errors: dict[int, str] = field(default_factory=dict)
@@ -111,7 +115,7 @@ class Evaluation:
         return () if self.run.is_urgent else self.person.quiet or self.workflow.quiet
 
     def may_use(self, channels: Iterable[str]) -> bool:
-        """Whether the run's ``channels`` allow any of the given channels."""
+        """Whether the run may use any of these channels. Its field ``channels`` can limit them."""
         allowed = self.run.channels
         return allowed is None or any(each in allowed for each in channels)
 

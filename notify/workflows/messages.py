@@ -1,10 +1,11 @@
 """Builds the messages, such as an email or an SMS, that one step of a workflow sends to a person.
 
-The router calls this module, through ``rendering``, once it has chosen a step for a run (one
-workflow sent to one person). Each message is rendered from the template, cut down if it is too
-large for its channel, and validated. It also gets labels that tie it to its run, and that tell its
-worker what to check again just before sending. The same run and step always give the same ids and
-recipients, so a step that is published twice is sent once.
+The router (the part of a worker that carries out workflows) calls this module, through
+``rendering``, once it has chosen a step for a run. A run is one workflow sent to one person, and a
+digest is a run that combines several others, its items. Each message is rendered from the template,
+cut down if it is too large for its channel, and validated. It also gets labels that tie it to its
+run, and that tell its worker what to check again just before sending. The same run and step always
+give the same ids and recipients, so a step that is published twice is sent once.
 """
 
 from collections.abc import Mapping
@@ -48,7 +49,7 @@ from notify.workflows.phones import sms_follows_marketing
 
 
 class Rendered(NamedTuple):
-    """A message with the rendered content, which is reused for the person's other devices."""
+    """A built message, and its content, which is reused for the person's other devices."""
 
     message: Notification
     content: RenderedContent
@@ -102,8 +103,8 @@ class MessageBuilder:
                 check_fits(providers, rendered.message, whole=True)
             if digest:
                 check_template_fits(providers, rendered.message, whole=items > 1)
-            # Without items a template value may be empty. Raising here makes the caller report the
-            # size, which is the true cause.
+            # If no item fits, a value for the provider's template may be empty, which is invalid.
+            # Raising here makes the code below report the size instead, which is the true cause.
             if not items:
                 check_template_values(providers, rendered.message)
             return rendered

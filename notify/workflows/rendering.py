@@ -1,9 +1,11 @@
 """Renders a workflow's messages with a suitable template version, without blocking the worker.
 
 A run (one workflow sent to one person) can wait for days, and its template may be edited meanwhile
-so that the run's variables no longer fit. The router therefore renders messages and evaluates
-conditions through ``Renderer``, which uses the newest version that works. Work on large variables
-or large HTML is done in a thread, to keep the worker's event loop responsive.
+so that the run's variables no longer fit. The router, which carries out workflows, therefore
+renders messages and evaluates conditions through ``Renderer``, which uses the newest version that
+works. Work on large variables or large HTML is done in a thread, to keep the worker's event loop
+responsive. A digest is a run that combines several others, its items, each of which has its own
+variables.
 """
 
 import json

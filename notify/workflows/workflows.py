@@ -2,9 +2,9 @@
 
 A run (one workflow sent to one person) can wait for days, and the template's files may be edited,
 broken or removed meanwhile. So each version that a worker sees is stored in Redis, and a run can
-fall back to the version with which it was accepted. The router asks ``Workflows`` for the versions
-to try. The files are read again when they are needed, at most about once a second, so an edit needs
-no restart.
+fall back to the version with which it was accepted. The router, which carries out workflows, asks
+``Workflows`` for the versions to try. The files are read again when they are needed, at most about
+once a second, so an edit needs no restart.
 """
 
 import logging
@@ -53,7 +53,7 @@ class Workflows:
 
     Thread-safe. Methods raise ``LedgerUnavailable``. ``on_unreadable`` is called with the name of a
     template whenever its files turn out to be invalid. With ``read_only``, nothing is stored, so
-    that a draft on somebody's computer never renders a waiting run.
+    that workers never render a waiting run with a draft from somebody's computer.
     """
 
     def __init__(
@@ -106,7 +106,7 @@ class Workflows:
         return require_workflow(folder.template).category if folder and folder.template else None
 
     def keep(self, version: str, packed: str) -> None:
-        """Stores the template files that came with a run, if they really are that ``version``."""
+        """Stores the template files that a queued run carries, if they really are ``version``."""
         if self._is_due(version, None) and in_thread(unpack, packed, version) is not None:
             self._keep(version, packed, None)
 

@@ -17,7 +17,7 @@ from notify.errors import InvalidNotification
 COPY_FIELDS: Final = ("cc", "bcc")
 EMAIL_FIELDS: Final = ("recipient_name", "sender", "reply_to", *COPY_FIELDS, "headers")
 
-# With the recipient that makes 50 addresses, the limit of Amazon SES, Postmark and Resend.
+# Together with the recipient this makes 50 addresses, the limit of Amazon SES, Postmark and Resend.
 MAX_COPIES: Final = 49
 MAX_NAME: Final = 128
 MAX_HEADERS: Final = 20
@@ -214,7 +214,10 @@ def check_header_name(name: Any) -> None:
 
 
 def _repair_copied(name: str, value: str) -> str:
-    """Repairs a thread's header, which applications copy from the email that they answer."""
+    """Cleans a threading header, which applications copy from the email that they answer.
+
+    The value is put on one line. In a list of message ids, only the valid ids are kept.
+    """
     if name.lower() not in THREAD_HEADERS:
         return as_one_line(value).strip(" ")
     try:

@@ -14,7 +14,8 @@ from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 
 _ONE_CLICK: Final = "list-unsubscribe-post"
-# Some programs put these on all their email, including password resets.
+# These headers normally show a mass mailing. But some programs put them on all their email,
+# including password resets, so they are ignored for an email that is labelled as always required.
 _LIST_HEADERS: Final = ("list-unsubscribe", "list-id")
 _MASS_PRECEDENCE: Final = ("bulk", "list", "junk")
 

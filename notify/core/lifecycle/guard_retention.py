@@ -71,8 +71,8 @@ GUARDS: Final = {
         frozenset({Kind.RUN}),
         "it is older than send.retention, so the steps that it has taken are no longer known",
     ),
-    # A message expires by this rule only if it belongs to a digest, because the digest's items say
-    # whether the message is still wanted.
+    # This rule applies to a message only if a digest has made it. The worker needs the digest's
+    # items to tell whether that message is still wanted.
     Guard.DIGEST_ITEMS: GuardRule(
         lambda each: max(each.person, each.own),
         frozenset({Kind.DIGEST, Kind.MESSAGE}),

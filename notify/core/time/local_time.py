@@ -34,7 +34,7 @@ def read_local_time(value: Any, field: str = "local_time") -> str:
 
 
 class Lateness(NamedTuple):
-    """The parsed field ``late`` of a run, which says for which time zones the run comes too late.
+    """The parsed field ``late`` of a run: the cutoff for people whose local send time is past.
 
     The scheduler sets the field if a scheduled send should go only to the people whose local time
     came recently enough, for example after an outage.

@@ -133,8 +133,8 @@ _STEPS_PER_CHECK: Final = 100_000
 class Database:
     """The archive's database at an SQLAlchemy URL; each transaction either reads or writes.
 
-    It is the base of ``DeadLetterStore``, ``PrivacyStore`` and the store of batches. It is
-    thread-safe, and every method raises ``StoreUnavailable``.
+    SQL stores such as ``RecordStore`` and ``DeadLetterStore`` are subclasses. It is thread-safe,
+    and every method raises ``StoreUnavailable``.
     """
 
     def __init__(self, source: "str | Database") -> None:
@@ -369,7 +369,7 @@ def among_json(
     element: ColumnElement[Any] = func.json_array_elements_text(cast(array, JSON))
     if isinstance(keys.type, Integer):
         element = cast(element, BigInteger)
-    # As an array it is looked up in the index, whatever the planner thinks of the table's size.
+    # With ``= ANY(array)``, PostgreSQL uses the index, however it estimates the table's size.
     return keys == any_(func.array(select(element).scalar_subquery()))
 
 
@@ -380,7 +380,7 @@ def insert_rows(connection: Connection, table: Table, rows: Sequence[RowValues])
     """Inserts rows that all have the same columns in the same order."""
     if connection.dialect.name == "sqlite":
         if rows:
-            # SQLAlchemy would take as long for the parameters as SQLite does for the rows.
+            # Bypass SQLAlchemy, whose handling of the parameters takes as long as the insert.
             names = ", ".join(f'"{name}"' for name in rows[0])
             places = ", ".join("?" * len(rows[0]))
             statement = f'INSERT INTO "{table.name}" ({names}) VALUES ({places})'
@@ -511,7 +511,7 @@ def _reconnect_if_read_only(context: ExceptionContext) -> None:
 def _begin_on_postgresql(connection: Connection) -> None:
     """Applies the settings for a read or a write transaction, and saves the server's process id.
 
-    They make a commit survive a power cut, whatever the server's own settings are.
+    The settings for a write make its commit synchronous, even if the server's default is not.
     """
     writes = connection.get_execution_options().get(_WRITES)
     driver: Any = connection.connection.driver_connection
@@ -563,8 +563,8 @@ def _configure_sqlite(connection: sqlite3.Connection, _: Any) -> None:
     for pragma in (f"busy_timeout={_BUSY_SECONDS * 1000:.0f}", "synchronous=FULL"):
         connection.execute(f"PRAGMA {pragma}")
     connection.execute("PRAGMA foreign_keys=ON")
-    # A batch touches thousands of pages. A large cache writes each of them once, and a long log (32
-    # MB) needs fewer checkpoints.
+    # A batch touches thousands of pages. With a large cache each page is written only once, and a
+    # long write-ahead log (32 MB) needs fewer checkpoints.
     connection.execute("PRAGMA cache_size=-65536")
     connection.execute("PRAGMA wal_autocheckpoint=8000")
     # The log grows while a reader is open, and would otherwise keep that size.

@@ -60,8 +60,8 @@ def prefixed_ids(archive: Database, id: str, applications: Collection[str]) -> s
     """Returns the archived ids of the form ``APPLICATION:id``. Raises ``StoreUnavailable``.
 
     It tries ``applications`` and the prefixes that occur in the archive, such as the name of a
-    revoked API key. The names of batches are not tried: their rows have ids like ``BATCH:7``, so a
-    small number would match in every batch.
+    revoked API key. The names of batches (many notifications that are submitted together) are not
+    tried: their rows have ids like ``BATCH:7``, so a small number would match in every batch.
     """
     found: set[str] = set()
     with archive.reading() as connection:

@@ -34,7 +34,8 @@ def table_names(connection: Connection) -> tuple[set[str], set[str]]:
     found = inspect(connection)
     schema = found.default_schema_name
     ours = tables = {*found.get_table_names(schema)}
-    if migrations.version(connection) == migrations.NEWEST:  # Other versions have other tables.
+    # The tables of another schema version are not known here, so all tables count as Notify's.
+    if migrations.version(connection) == migrations.NEWEST:
         ours = tables & {*METADATA.tables, *kept_tables(connection), "alembic_version"}
     views = {*found.get_view_names(schema), *found.get_materialized_view_names(schema)}
     return ours, tables - ours | views

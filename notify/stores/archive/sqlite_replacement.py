@@ -26,7 +26,8 @@ def follow_replacement(engine: Engine, path: Path) -> None:
 
     @event.listens_for(engine, "do_connect")
     def refuse_to_create(*_: object) -> None:
-        # The write-ahead log of a new file would damage the backup that is about to be put there.
+        # Do not let SQLite create a new file. Its write-ahead log would remain, and would damage
+        # the backup that the operator is about to put at this path.
         if was_opened and inode() is None:
             raise FileNotFoundError(errno.ENOENT, "its file was deleted or moved")
 

@@ -1,7 +1,8 @@
 """Decides which events need a status callback, which is a webhook to the sending application.
 
 A notification names a callback, and that callback's configuration lists the events that it wants.
-The archive asks here before it stores a webhook in its outbox, so that unwanted ones cost no row.
+The archive asks here before it adds a webhook to its outbox (the table of those to be published),
+so that unwanted ones are never stored.
 """
 
 from collections.abc import Callable, Mapping
@@ -22,7 +23,7 @@ class Subscriptions:
         self.configured: Callable[[], Mapping[str, CallbackSettings]] = dict
 
     def include(self, record: NotificationRecord, event: str | None = None) -> bool:
-        """Whether an event of this record needs a callback. The default is the record's state."""
+        """Whether the record's ``event``, which is by default its state, needs a callback."""
         return self.wants(record.callback, event or record.state, record.channel)
 
     def wants(self, callback: str | None, event: str, channel: str) -> bool:

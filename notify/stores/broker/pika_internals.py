@@ -2,8 +2,8 @@
 
 pika has no public way to run its event loop for one step, to drop a connection whose peer is
 silent, to write several frames at once, or to receive a message with a header that it cannot
-decode. The subclasses here add these abilities, and encode headers faster. ``connection`` is built
-on them.
+decode. The subclasses here add these abilities, and encode headers faster. The module
+``connection`` is built on them.
 """
 
 import struct
@@ -18,7 +18,8 @@ from pika.data import decode_short_string, decode_value, encode_short_string, en
 from notify.core.deadletter import UNDECODABLE
 from notify.core.message import Message
 
-# pika copies the rest of a buffer after each partial write, so a joined one must not grow large.
+# The size at which buffered frames are written. It must be small, because pika copies the rest of a
+# buffer after each partial write.
 _MAX_JOINED_BYTES: Final = 65_536
 # The size that precedes a table, an array or a long string.
 _SIZE: Final = struct.Struct(">I")

@@ -49,9 +49,9 @@ return 'ok'
 """
 )
 
-# Reads an endpoint and the reason why its URL is suppressed, for several calls at once. Each call
-# has the tenant's endpoints as its key, and the endpoint's id as its argument. ARGV[1] is the key
-# prefix of webhook suppressions.
+# Reads an endpoint and the reason why its URL is suppressed. Several such reads are batched into
+# one execution. Each read has the hash of the tenant's endpoints as its key, and the endpoint's id
+# as its argument. ARGV[1] is the key prefix of webhook suppressions.
 _TARGET: Final = GroupScript("""
 return for_each_member(function(k, id)
   local stored = redis.call('HGET', KEYS[k + 1], id)

@@ -7,10 +7,11 @@ The position never falls, so a worker that has seen a higher one knows of a loss
 in each *claim*, the Redis call that reserves a notification before a send. A Redis that has never
 had an archiver gives workers no position to remember, so nothing waits.
 
-The simple wait ends when the directory is restored. A *hold* is a wait that lasts until the results
-of sends and the schedules are restored too. A claim begins a hold if Redis proves to be an older
-copy: its counter has fallen, or it has the mark that every backup contains. ``notify recover`` ends
-every hold. The archiver also ends one, unless Redis has a backup's mark.
+There are two kinds of wait. If only the position has fallen, the wait ends when the directory is
+restored. A *hold* lasts until the results of sends and the schedules are restored too. A claim
+begins a hold if Redis proves to be an older copy: its field ``counter`` has fallen, or it has the
+mark that every backup contains. ``notify recover`` ends every hold. The archiver also ends one,
+unless Redis has a backup's mark.
 
 The state is in the hash ``PREFIX:consent``, which has these fields:
 
@@ -129,11 +130,11 @@ class RestoreState:
     is_marked: bool = False
     """Whether Redis is from a backup, and waits for ``notify recover``."""
     is_restored: bool = False
-    """Whether the main Redis (``redis.url``) has lost data itself, and not only a shard."""
+    """Whether the main Redis (``redis.url``) has lost data, and not only a cluster's shard."""
 
     @property
     def is_held(self) -> bool:
-        """Whether results and schedules have to be restored, even if the wait was ended."""
+        """Whether a hold has begun or is due, even if an operator has let sending resume."""
         return self.is_marked or bool(self.hold)
 
     @property
@@ -210,7 +211,8 @@ class RestoreWatch:
         self.remember(position, waiting)
         self.remember_durable(int(durable or 0))
         self.is_held = bool(held)
-        # A process that has never seen Redis intact knows only when the loss was noticed.
+        # Keep the last time at which Redis was intact, for ``holds_back``. A process that has never
+        # seen Redis intact uses the time at which the loss was noticed.
         self._intact_at = (self._intact_at or self.state().lost_at) if waiting else asked
         return self.waiting
 
@@ -240,7 +242,8 @@ class RestoreWatch:
     def end_hold(self, began: RestoreState) -> bool:
         """Ends the hold that ``began`` describes. The wait lasts until the directory is restored.
 
-        Returns False, and changes nothing, if another hold has begun since.
+        Returns False, and changes nothing, if another hold has begun since, or if Redis has a
+        backup's mark that ``began`` does not account for.
         """
         return bool(self._redis.run(_END_HOLD, [self.key], [began.hold, int(began.is_marked)]))
 

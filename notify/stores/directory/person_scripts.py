@@ -86,7 +86,7 @@ end
 # Applies one ``PersonUpdate``: its fields, properties, preferences and devices, in that order.
 # Further ARGV: the action's name for the log, a device's lifetime, the most devices that a person
 # may have, and the update as JSON. In that JSON, ``opt_outs`` is "keep" to leave stored opt-outs in
-# place, or "count" to write nothing at all.
+# place, or "count" for a dry run that only returns the flags.
 # Returns three flags: whether the person has changed, whether the update asks to end a stored
 # opt-out, and whether a new SMS number removes the WhatsApp number. The reply is empty if the
 # person would have too many properties.

@@ -42,8 +42,9 @@ _KEPT_IN_ERASURE: Final = ("reason", "source", "since", "scope", "locked")
 class SuppressionEdit:
     """One recipient's suppression, and the changes that are to be written to it. No I/O.
 
-    ``fields`` is the hash with the changes so far. ``marks`` has the values of the request's marks,
-    or None for a missing one. A value that is assigned to a mark is written with the changes.
+    ``fields`` is the hash with the changes so far. ``marks`` maps each of the extra keys that the
+    ``EditRequest`` has named to its value in Redis, or to None. A value that is assigned there is
+    written with the changes.
     """
 
     def __init__(self, request: "EditRequest[Any]", reply: Sequence[Any]) -> None:
@@ -67,7 +68,7 @@ class SuppressionEdit:
         return read_causes(self.channel, self.fields)
 
     def add(self, cause: SuppressionCause, recipient: str, comment: str) -> bool:
-        """Adds a cause, and returns whether the recipient was not suppressed in its scope yet."""
+        """Adds a cause, and returns whether it blocks sends that no earlier cause covered."""
         before = self.causes
         same = next((each for each in before if each.name == cause.name), None)
         if same is None or (cause.opted_out_at or self.now) > (same.opted_out_at or self.now):

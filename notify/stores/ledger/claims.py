@@ -60,7 +60,7 @@ class ClaimTerms:
     retention: float
     """How long the record is kept."""
     resend_unknown: bool = False
-    """Whether an attempt whose worker died is repeated, rather than archived."""
+    """Whether an attempt whose worker died is repeated, instead of ending as a dead letter."""
     first_delay: int = 5
     """The delay before an attempt whose worker died is repeated."""
     resend_only: tuple[str, ...] | None = None
@@ -243,7 +243,9 @@ class ClaimSteps(LedgerBase):
             self._unanswered[id, owner] = unanswered
             if isinstance(error, ShardUnavailable):
                 self._suspensions.begin(partition, error)
-            elif at_home:  # Home may stay away for longer than the lease.
+            # The main Redis has failed, but the claim's shard has not. Release the claim now,
+            # because the outage may last longer than the lease.
+            elif at_home:
                 with suppress(LedgerUnavailable):
                     self.release(id, unanswered)
             raise
@@ -251,7 +253,8 @@ class ClaimSteps(LedgerBase):
         found = any(entries) and covering(read_entries(own, entries), envelope)
         if found and isinstance(claim, Claimed):
             if found.kind != ID:
-                if len(self._cancellations_met) >= _MAX_MET:  # The next claims meet them again.
+                # Clearing the cache is harmless, because later claims fill it again.
+                if len(self._cancellations_met) >= _MAX_MET:
                     self._cancellations_met.clear()
                 self._cancellations_met[found.selector] = found
             return replace(claim, cancelled=str(found))
@@ -308,7 +311,7 @@ class ClaimSteps(LedgerBase):
                     self._suspensions.begin(partition, error)
 
     def sign_off(self) -> None:
-        """Gives back a stopping worker's unanswered claims, and removes its ``worker_notes``.
+        """Gives back a stopping worker's unanswered claims, and removes its registration in Redis.
 
         No other worker knows that nothing was sent under those claims. Unavailable servers are
         ignored.
@@ -349,7 +352,7 @@ class ClaimSteps(LedgerBase):
             raise lack
 
     def _check_home(self) -> Command[list[int]]:
-        """Returns the command that checks the main Redis for lost data in a cluster's claim."""
+        """Returns the command with which a claim on a cluster checks the main Redis for a loss."""
         home = self.partitions.home
         keys = home.marker, home.probe, self.restore.key
         command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.restore.known])

@@ -5,9 +5,9 @@ on a cluster, and each partition has a hash called its *marker*. A move can be k
 and repeated.
 
 While keys are copied, both sides are *closed*: their markers are replaced by strings. In every
-release, a worker increments the marker before it sends, so it fails on a closed side. So does every
-script that would mistake a missing record for an unknown id. The marker at home says where the
-ledger is, and changing that marker commits the move:
+release, a worker increments a field of the marker before it sends, which fails on a string. Every
+script that would mistake a missing record for an unknown id fails there too. The marker at home
+says where the ledger is, and changing that marker commits the move:
 
     a hash            at home
     moving|ORIGIN     closed on both sides; ORIGIN, "home" or "cluster", still has all the data
@@ -16,9 +16,9 @@ ledger is, and changing that marker commits the move:
 The source is deleted only after the commit. Until then, ``PREFIX:closed`` keeps the former fields
 of each marker.
 
-Values are copied with ordinary commands, because the servers' versions may differ. No record is
-ever overwritten, except by a record that says "sent". So copying a page again changes nothing, and
-a move loses nothing even if both sides have been in use.
+Values are copied with ordinary commands, because the servers' versions may differ. A record on the
+target is overwritten only if it is unfinished, and the copied one is finished. So copying a page
+again changes nothing, and a move loses nothing even if both sides have been in use.
 """
 
 import json
@@ -48,8 +48,9 @@ CLUSTER: Final = "cluster"
 MOVING: Final = "moving"
 
 # A key's *family* is the word after the partition's prefix. This maps each family whose keys end
-# with a notification's id to its family on the target. Under "a", 0.2 has stored the API's notes of
-# accepted notifications. Only the strings there are notes; the other keys belong to providers.
+# with a notification's id to its family on the target. A "note" records that an id was accepted.
+# Release 0.2 stored notes in the family "a", where only the string keys are notes; the other keys
+# belong to providers.
 _OF_IDS: Final = {each: each for each in ("n", "note", "run", "fan-out", "again")} | {"a": "note"}
 _LOCK_SECONDS: Final = 30
 _KEYS_PER_SCRIPT: Final = 100
@@ -298,7 +299,9 @@ class LedgerMove:
         if to == HOME:
             self._home.confirm(home, _OPEN.command([home.marker], [*fields, *sums]))
         else:
-            # The archive may have counters from an earlier time on a cluster.
+            # Start each partition's loss counter (see ``counters``) at home's value. The archive
+            # may have values from an earlier time on a cluster, and a lower one would look like a
+            # loss.
             if counter := self._ask(
                 self._home, home, "HGET", state_key(home.prefix), COUNTER_FIELD
             ):

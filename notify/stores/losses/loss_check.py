@@ -2,8 +2,9 @@
 
 A running process notices such a loss because Redis's counters go backwards. A worker or scheduler
 that has just started remembers no earlier values, so it takes them from the archive (the SQL
-database) instead. If Redis is behind, a *hold* begins: nothing is sent until Redis is restored,
-because lost opt-outs or outcomes could otherwise cause unwanted or duplicate messages.
+database) instead. If Redis is behind, a *hold* begins: all but new urgent notifications wait until
+Redis is restored, because lost opt-outs or outcomes could otherwise cause unwanted or duplicate
+messages.
 """
 
 import logging
@@ -57,8 +58,8 @@ def notice_loss(
 def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | None = None) -> bool:
     """Begins a hold if Redis is behind the archive, or belongs to a different archive.
 
-    ``meta`` has the archive's counters, and ``noted`` is the identity of the archive that Redis has
-    stored. Returns whether there is a hold. Raises ``LedgerUnavailable``.
+    ``meta`` has the archive's counters, and ``noted`` is the identity of the archive that Redis was
+    last used with. Returns whether there is a hold. Raises ``LedgerUnavailable``.
     """
     watch = ledger.restore
     watch.remember_durable(meta.get(COUNTER, 0))

@@ -63,8 +63,9 @@ PAGE: Final = 1000
 """The log entries or subjects that one script handles, which blocks Redis for milliseconds."""
 INDEXED: Final = (TENANTS, FOLLOWING, *EXPIRING_SUBJECTS)
 """The key prefixes of the subjects that have derived keys, which a restore must rebuild too."""
-# The subjects for which release 0.4 and earlier stored only the key that workers read: marks of
-# erased addresses, and providers' modes. Each pattern matches such a key.
+# A *mark* records that an address was erased, and a *mode* is the state that an operator has set
+# for a provider. Each has a subject, and a derived key that workers read. Release 0.4 and earlier
+# stored only the derived key, which these patterns match.
 _ADOPTED: Final = {
     ERASURE_MARKS: re.compile("erased:(.+)"),
     PROVIDER_MODES: re.compile("a:(.+):mode"),
@@ -139,7 +140,10 @@ class ChangeSync:
         self._redis.run(_COMPARE_COUNTER, self._keys, [f"0:{archived}"])
 
     def mark_lost(self, *, everything: bool = False) -> None:
-        """Pauses sending until Redis is restored; with ``everything``, from the first change on."""
+        """Pauses sending until Redis is restored.
+
+        With ``everything``, the restore starts at the archive's first change.
+        """
         self._redis.run(_MARK_LOST, self._keys, [secrets.token_hex(8) if everything else ""])
 
     def settle(
@@ -229,7 +233,7 @@ class ChangeSync:
             )
 
     def adopt(self, subjects: list[str]) -> list[str]:
-        """Writes these marks' or modes' subjects from the keys that workers read; returns them."""
+        """Writes these subjects of marks or modes from their derived keys, and returns them."""
         if subjects:
             self._redis.run(_ADOPT, self._keys, subjects)
         return subjects
@@ -387,7 +391,8 @@ if tonumber(ARGV[1]) > (tonumber(redis.call('HGET', KEYS[2], 'records')) or 0) t
 end
 """)
 
-# Marks a loss, which pauses sending. If ARGV[1] is a new version, the position is reset to 0.
+# Marks a loss, which pauses sending. Unless ARGV[1] is empty, it becomes the state hash's
+# ``version``, and the position is reset to 0.
 _MARK_LOST: Final = Script("""
 redis.call('HSETNX', KEYS[2], 'lost', redis.call('TIME')[1] .. '000')
 if ARGV[1] ~= '' then redis.call('HSET', KEYS[2], 'position', 0, 'version', ARGV[1]) end

@@ -31,7 +31,7 @@ _one_at_a_time: Final = Lock()
 
 
 def version(connection: Connection) -> int | None:
-    """Returns the schema version, or None if the database has no tables."""
+    """Returns the schema version, or None if Notify has not created its tables yet."""
     if _VERSIONS not in inspect(connection).get_table_names():
         return None
     found = connection.execute(text(f"SELECT version_num FROM {_VERSIONS}")).scalar()

@@ -43,7 +43,7 @@ def count_causes(archive: Database, id: str, result: Result) -> Counter[str]:
 
 
 def count_deferred(archive: Database, id: str, *, after: int, before: datetime) -> int:
-    """Counts the pending runs that are waiting and have produced no message yet.
+    """Counts the runs that are still waiting to publish their first message.
 
     Only runs that were created before the time ``before`` count, and only those that follow the
     cursor ``after`` from ``runs_with_result``.

@@ -173,8 +173,8 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
 def _was_interrupted(record: NotificationRecord) -> bool:
     """Whether the record's state ``unknown`` may really mean that a worker died while routing it.
 
-    A workflow run or another parent notification calls no provider. Release 0.6 and earlier still
-    stored its interruption like a send that got no response.
+    A workflow run or another parent notification calls no provider. Nevertheless, release 0.6 and
+    earlier stored its interruption like a send that got no response.
     """
     is_poison = record.reason == Reason.POISON and record.kind in PARENT_KINDS
     return is_poison or any(is_interruption(each, record.kind) for each in record.attempts)
@@ -199,7 +199,8 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     texts = {name: content.get(name) for name in ("template", "callback")}
     texts |= {name: last.get(name) for name in ("provider", "code")}
     valid: dict[str, Any] = {k: v for k, v in texts.items() if v and isinstance(v, str)}
-    if attempts:  # A receipt may yet show that it was sent.
+    # Keep what the usage report needs, since a receipt may yet show that the message was sent.
+    if attempts:
         if has_segments(letter.channel) and isinstance(body := content.get("body"), str):
             valid["segments"] = number_of_segments(body)
         if has_phone_numbers(letter.channel):

@@ -67,7 +67,8 @@ def record_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int
         spans[Gap.NOT_KEPT] = checked, now
     elif has_uncounted(meta) and checked + 2 * _RENEWED_AFTER < kept_since:
         spans[Gap.EXPIRED] = checked, kept_since
-    if dropped > known and checked != EPOCH:  # Up to 0.7, drops have no known time.
+    # Drops from before the upgrade that added usage have no known time, so they make no gap.
+    if dropped > known and checked != EPOCH:
         spans[Gap.DROPPED] = checked, now
     with archive.writing() as connection:
         _store(connection, spans, {_CHECKED: micros(now), _DROPPED: dropped})
@@ -76,10 +77,11 @@ def record_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int
 def record_restore(archive: Database, now: datetime, restored_at: datetime | None = None) -> None:
     """Stores a gap from the time of a restored archive's backup until ``now``.
 
-    The backup's time is estimated from the last record whose change number is not above the
-    archive's checkpoint (see ``counter``), so call this before the checkpoint moves. If Redis was
-    restored too, the checkpoint may have moved already. ``restored_at`` then excludes the records
-    that were written after the restore.
+    Changes to records are numbered, and the archiver regularly saves the latest number as a
+    checkpoint (see ``counter``). The backup's time is estimated from the last change up to that
+    checkpoint, so call this before the checkpoint moves. If Redis was restored too, the checkpoint
+    may have moved already. ``restored_at`` then excludes the records that were written after the
+    restore.
     """
     columns = NOTIFICATIONS.c
     with archive.writing() as connection:

@@ -42,7 +42,7 @@ _QUEUE: Final = ArchiverQueue(
 
 
 def inbox_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) -> dict[str, Job]:
-    """Returns the jobs for withdrawals and, if the site has it, for the inbox's queue."""
+    """Returns the job for withdrawals, and the job for the inbox's queue if that is configured."""
     settings, withdrawals = stores.settings, Withdrawals(stores)
     pause = stores.database.write_pause
     jobs = {

@@ -13,8 +13,8 @@ from notify.stores.directory.addresses import AddressIndex
 from notify.stores.directory.tenant_search import TenantSearch
 from notify.stores.redis.sweeps import Sweeper
 
-# Seconds between scans. They can be rare, because the log of changes reveals at once what release
-# 0.3 or earlier has stored without indexing it.
+# Seconds between scans. They can be rare, because what release 0.3 or earlier stores without
+# indexing it is also indexed when the archiver reads it from the log of changes.
 _EVERY: Final = 6 * 3600.0
 _PAGE_PAUSE: Final = 0.02
 _CHECK_EVERY: Final = 10.0

@@ -1,8 +1,8 @@
 """Deletes in-app inbox items when the application withdraws the notification that made them.
 
 An application can withdraw a run (one workflow sent to one person), a broadcast (a run for each of
-many people), or a digest (several runs combined into one message). A digest's item is also deleted
-once no run remains in it.
+many people), or a digest (several runs combined into one message). The inbox item of a digest is
+also deleted once no run remains in the digest.
 
 The request records the withdrawal in Redis, and deletes the first pages of items. The archiver
 process then repeats the whole pass, so that neither a crash nor a record that had not yet reached
@@ -154,7 +154,10 @@ def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
 
 
 def unrelated_ids(ancestor: str, ids: Collection[str], stores: Stores) -> set[str]:
-    """Returns the ids that look derived from ``ancestor``, but are known to have another origin."""
+    """Returns those of the ids whose notifications are known not to come from ``ancestor``.
+
+    A derived id begins with its ancestor's id, but a caller may choose such an id by coincidence.
+    """
     archived = latest_labels(stores.database, ids)
     found = {id for id, labels in archived.items() if ancestor not in ancestor_ids(id, labels)}
     return found | stores.ledger.unrelated(ancestor, {*ids} - archived.keys())

@@ -59,13 +59,16 @@ class CopyRecord:
 
 
 def separate_id(email_id: str, recipient_key: str) -> str:
-    """The id under which a copy is sent separately. It keeps the application's prefix."""
+    """The id under which a copy is sent separately.
+
+    It begins with the email's id, cut to 106 characters, and so belongs to the same application.
+    """
     suffix = hashlib.sha256(f"{email_id} {recipient_key}".encode()).hexdigest()[:16]
     return f"{email_id[:106]}:copy-{suffix}"
 
 
 def copied_id(id: str) -> str | None:
-    """Returns the original email's id, given the id of a separately sent copy; otherwise None."""
+    """Returns the email's id as ``separate_id`` has cut it, or None if ``id`` is not a copy's."""
     found = _SEPARATE_ID.fullmatch(id) if ":copy-" in id else None
     return found[1] if found else None
 

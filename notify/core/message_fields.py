@@ -20,8 +20,8 @@ class Trait(Flag):
 
     NONE = 0
     TEXT = auto()
-    """The value is validated as plain text. A schedule that sends to the rows of a file also uses
-    its own value as the default for each row.
+    """The value is validated as plain text. If a scheduled send reads its recipients from a file,
+    the schedule's value for this field is the default for each row.
     """
     ONE_LINE = auto()
     """The text must have no control character or line break."""
@@ -70,7 +70,7 @@ class MessageFields:
     which that time arrives in the world's earliest zone.
     """
     broadcast: Mapping[str, Any] = field(default_factory=dict)
-    """The audience of a broadcast; see ``addressed_to``."""
+    """The audience of a broadcast; see ``intake.broadcasts.addressed_to``."""
 
 
 def fields_with(trait: Trait) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ each row of a file) may be resumed. Both need the template as it was when they w
     template-file:HASH       the versions with which a file of recipients was sent
 
 A program that publishes runs can supply a version's files, but only workers add to a history. A
-version that only a publisher has is therefore used only for the runs that name it.
+version that no worker has read from its own files is therefore used only for the runs that name it.
 """
 
 import time

@@ -57,8 +57,8 @@ def _is_lasting(error: Unavailable) -> bool:
 def _summary(error: Unavailable | TopologyMismatch) -> str:
     """Describes the error in one line.
 
-    An empty virtual host differs from the topology in about a hundred ways, so only the first
-    difference is shown, with the last entry, which is the remedy.
+    A new RabbitMQ lacks about a hundred queues, exchanges and bindings. So of a mismatch's
+    ``differences``, only the first is shown, and the last, which says how to fix them.
     """
     if isinstance(error, TopologyMismatch) and len(error.differences) > 2:
         first, *others, remedy = error.differences

@@ -14,7 +14,7 @@ from typing import Final
 ACCOUNT_CHANNELS: Final = ("sms", "whatsapp", "email")
 FAILURES_IN_A_ROW: Final = 3
 """The number of consecutive failures that make an account ``failing``. A single failure is enough
-if the provider has denied the account.
+if the provider has denied access, as for wrong credentials.
 """
 MOST_OPEN: Final = 4096
 """The most accounts per channel that a worker keeps in memory. Each takes about 6 kB."""
@@ -57,13 +57,13 @@ class StoredAccount:
     """When the account was last stored. Encrypting it again does not count."""
     values_hash: str = ""
     values_at: int = 0
-    """When the account got its present ``values``."""
+    """When the settings in ``AccountValues.values`` last changed. New secrets do not count."""
     deleted_at: int = 0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountHealth:
-    """What the sends through an account have shown since its last success."""
+    """Whether sending through an account works, judged by the results of its recent sends."""
 
     is_failing: bool = False
     trial_in: float | None = None

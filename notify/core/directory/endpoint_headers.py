@@ -63,7 +63,10 @@ def header_secrets(headers: Mapping[str, str]) -> Iterator[str]:
 
 
 def origin_of(url: str) -> tuple[str, str, int]:
-    """Returns a URL's scheme, host and port. Headers never follow an endpoint to another origin."""
+    """Returns a URL's origin: its scheme, host and port.
+
+    An endpoint loses its custom headers when its URL changes to another origin.
+    """
     parts = urlsplit(url)
     port = parts.port or (443 if parts.scheme == "https" else 80)
     return parts.scheme, parts.hostname or "", port

@@ -68,7 +68,7 @@ class Tenant:
         return None if found is None or found.deleted_at else found
 
     def deleted_since(self, created_at: datetime) -> bool:
-        """Whether a deletion covers something that was created at this time."""
+        """Whether the tenant was deleted at or after this time, even if it was stored again."""
         return self.deleted_at is not None and created_at <= self.deleted_at
 
     def switches_off(self, category: str, channel: str) -> bool:

@@ -5,5 +5,5 @@ a record by the rules in ``settlement``. ``status`` derives the state that users
 ``callbacks`` report it to applications. ``guard_retention`` ends notifications that have waited too
 long to be sent safely, and ``logged_send_at`` allows the loss of a scheduled one to be reported.
 ``kept_content``, ``login_codes`` and ``second_tries`` concern sending a notification again.
-``heartbeats`` and ``sandbox`` recognize the notifications that have reached no real recipient.
+``heartbeats`` and ``sandbox`` recognize test messages, which reach no real recipient.
 """

@@ -5,9 +5,10 @@ returns an ordinary ``Notification`` on the channel ``webhook``, which is queued
 any other. Its id is a hash of the event, so reporting the same event twice produces a duplicate
 that is not sent.
 
-Callbacks can arrive out of order, so a change of state has a number, ``sequence``, by which the
-receiver finds the latest. That field is unrelated to sequences, the series of timed notifications
-whose endings are also reported here. A run is one workflow sent to one person.
+A notification's field ``callback`` names the configured receiver of these webhooks. They can arrive
+out of order, so a change of state has a number, ``sequence``, by which the receiver finds the
+latest. That field is unrelated to sequences, the series of timed notifications whose endings are
+also reported here. A run is one workflow sent to one person.
 """
 
 import hashlib
@@ -33,7 +34,7 @@ from notify.core.workflows.sequences import SequenceEnding, SequencePlan
 OptOutReason = Literal["unsubscribe", "complaint", "stop"]
 
 CALLBACK_PROVIDER_PREFIX: Final = "callback-"
-"""The prefix that turns a callback's name into the name of that callback's own provider."""
+"""Each configured receiver has a webhook provider, named with this prefix and its own name."""
 RESULT_EVENTS: Final = (Result.REACHED, Result.MISSED)
 """The results of a run (whether it reached its person) to which a callback can subscribe."""
 RECEIVED: Final = "received"
@@ -58,7 +59,7 @@ _RANKS: Final = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CallbackEvent:
-    """A change that is reported to the application ``name``.
+    """A change that is reported to the configured receiver ``name``.
 
     ``id`` is the id of the webhook, under which its own delivery can be looked up. ``published_at``
     is None until RabbitMQ has confirmed the webhook.
@@ -106,7 +107,10 @@ def callback_for(record: NotificationRecord) -> Notification:
 
 
 def result_callback_for(run: NotificationRecord, sequence: int, at: datetime) -> Notification:
-    """The webhook that reports a run's result. A later result has a higher ``sequence``."""
+    """The webhook that reports a run's result. A later result has a higher ``sequence``.
+
+    The body has that number as ``result_sequence``.
+    """
     event = f"{run.id} {run.created_at.timestamp()} {run.result} {sequence}"
     data = {
         "id": run.id,

@@ -11,7 +11,9 @@ from typing import Final
 SANDBOX_SERVICES: Final = ("push", "whatsapp")
 """The channels for which the sandbox imitates the real vendors' APIs."""
 DIVERTED: Final = "sandbox:"
-"""The prefix of the provider's id for a request that the setting ``sandbox`` has diverted."""
+"""The prefix that Notify adds to a message's ``provider_id`` if the provider's setting ``sandbox``
+has redirected the request from its real address to the sandbox.
+"""
 _SANDBOX_ID: Final = re.compile(r"(?:sms|email)-[0-9]{6,}")
 
 

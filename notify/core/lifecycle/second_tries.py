@@ -67,7 +67,11 @@ def second_envelope(first: Envelope, provider: str) -> Envelope:
 
 
 def deadline(second: Envelope, within: float, now: datetime) -> datetime:
-    """Returns until when the second try of a message that was accepted ``now`` may begin."""
+    """Returns the latest time at which a second try may begin.
+
+    That is ``within`` seconds after ``now``, when a provider has accepted the first try, or the
+    message's expiry if that is sooner.
+    """
     until = now + timedelta(seconds=within)
     return min(until, second.notification.expires_at or until)
 

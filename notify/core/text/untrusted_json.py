@@ -10,7 +10,8 @@ from notify.core.text.exact_json import parse_json, read_number
 MAX_JSON_DEPTH: Final = 400
 """The nesting limit for JSON from outside. Deep enough for the deepest valid notification and the
 message around it."""
-# Matches strings and everything else but brackets. An unclosed string reaches to the end.
+# Removing the matches leaves only the brackets outside strings. An unclosed string reaches to the
+# end of the text.
 _NO_BRACKETS: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[^\[\]{}"]+', re.DOTALL)
 _DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
 

@@ -126,11 +126,11 @@ class FanOutProgress:
 class BroadcastOrigin:
     """The parsed field ``via``, which describes the broadcast that a notification belongs to.
 
-    The field is not content, so no hash includes it.
+    The field is left out of the hashes by which duplicate notifications are recognized.
     """
 
     due: datetime
-    """When the broadcast was due. A later subscription does not count."""
+    """When the broadcast was due. People who have subscribed after this time do not get it."""
     topics: tuple[str, ...] = ()
     """The topics through which a run's person was found; empty if the person was listed by id."""
     urgent: bool = False

@@ -120,7 +120,10 @@ class ContentStore(Database):
     def addressed_to(
         self, keys: Sequence[str], people: Sequence[str], until: datetime | None = None
     ) -> list[int]:
-        """Returns the numbers of the copies for these addresses or people, also as ``cc``."""
+        """Returns the ``seq`` of each copy that went to one of these addresses or people.
+
+        ``keys`` and ``people`` are hashes. An email's further addressees count too.
+        """
         conditions: list[ColumnElement[bool]] = [_KEPT.recipient_key.in_(keys)]
         if people:
             conditions.append(_KEPT.person_key.in_(people) & _KEPT.person_key.is_not(None))

@@ -105,7 +105,8 @@ def identify(connection: Connection) -> dict[str, int]:
     """
     rows = meta_rows(connection)
     if IDENTITY not in rows:
-        # Only releases up to 0.5 stored either of these rows without an identity.
+        # An archive that has logged changes or a checkpoint, but no identity, was written by
+        # release 0.5 or earlier.
         is_earlier = rows[LAST_CHANGE] or rows.get(CHECKPOINT)
         rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
         connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))

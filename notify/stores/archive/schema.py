@@ -191,7 +191,7 @@ NOTIFICATIONS: Final = Table(
     # For the usage report: the text's number of SMS segments, and the number's calling code.
     Column("segments", Integer),
     Column("country", Text),
-    # Until when a failed receipt causes a second try.
+    # Until when a receipt that says "undelivered" causes a second try.
     Column("second_try_until", BigInteger),
     # True if a second try has opened this generation.
     Column("is_second_try", Boolean),
@@ -371,7 +371,7 @@ RECEIPTS: Final = Table(
     Column("at", BigInteger, nullable=False),
     Column("received_at", BigInteger, nullable=False),
     Column("unmatched", Boolean, nullable=False),
-    # Whether it has stayed unmatched for so long that it was counted as a stray.
+    # Whether it has waited for its record so long that it counts as being for an unknown message.
     Column("stray", Boolean, nullable=False),
     # Whether its effects in Redis, on the send's state or the suppression list, are still pending.
     Column("due", Boolean, nullable=False),
@@ -498,7 +498,7 @@ KEPT_CONTENT: Final = Table(
     _partial_index("kept_content_others", column("others").is_not(None), "seq"),
 )
 
-# The change log: every change to a person, a preference or a suppression.
+# The change log: the changes to people, suppressions and other data that Redis must not lose.
 # ``core.directory.changes`` explains the columns. ``seq`` comes from the row "consent" of ``meta``,
 # so it follows the order of the commits.
 CHANGE_LOG: Final = Table(

@@ -150,8 +150,8 @@ class Connection:
         """Whether a ``QueueFull`` may be the channel's fault, so that a new one is worth a try.
 
         If a channel was opened while a queue had no leader, RabbitMQ refuses its messages for that
-        queue as long as the channel lives. If the queue really is full, this check costs one new
-        connection a second.
+        queue as long as the channel lives. Only a refusal on a new connection is therefore
+        believed. While a queue really is full, the caller reconnects about once a second.
         """
         return time.monotonic() - self.opened > _FRESH_CHANNEL
 

@@ -252,7 +252,8 @@ class AccountStore:
 
         ``result`` is "failed" for an outage, "" if the breaker ignores the failure, and anything
         else for a refusal. Returns the time since which the account has been failing (epoch
-        microseconds, or 0 if it is not failing), and whether ``mark_reported`` was called for that.
+        microseconds, or 0 if it is not failing), and whether ``mark_reported`` was called for this
+        period of failure.
         """
         result = result if breaker.enabled else ""
         arguments = failures, result, int(is_trial), breaker.open_for, breaker.longest

@@ -145,7 +145,7 @@ end
 )
 
 # Withdraws a cancellation.
-# Further ARGV: 1 if the given JSON is a part of the cancellation that stays in force.
+# Further ARGV: 1 to withdraw only a part of it. The JSON in ARGV is then the part that remains.
 LIFT: Final = Script(
     PRELUDE
     + """

@@ -218,9 +218,10 @@ class PersonStore:
     ) -> Person:
         """Stores preferences, even for a person who is not stored otherwise. Returns the person.
 
-        Repeating a stored choice keeps its original time and author, with two exceptions: the
-        recipient confirms an opt-out that somebody else made, or switches a category off again and
-        so ends an opt-in for one of its channels.
+        Repeating a stored choice keeps its original time and author, with two exceptions. They are
+        replaced if the recipient confirms an opt-out that somebody else made. They are also
+        replaced if the recipient switches a category off again, and so ends an opt-in for one of
+        its channels.
         """
         return self.update(
             PersonUpdate(key=key, id=id, action="preference", choices=choices, tenant=tenant), by=by

@@ -8,7 +8,8 @@ at a set time. Each mode is stored twice:
     PREFIX:provider-mode:CHANNEL:PROVIDER   a copy that goes through the change log to SQL; it also
                                             exists for a provider that was enabled again
 
-``expiring_subjects`` explains why the copy is needed.
+The change log is the list of changes in Redis that is copied to SQL, and from which lost data is
+restored. It cannot restore a key that expires, hence the copy; see ``expiring_subjects``.
 """
 
 from typing import Final
@@ -44,6 +45,7 @@ end
 """Lua functions, which need ``EXPIRING_SUBJECT_FUNCTIONS``.
 
 ``mode_fact`` builds the copy's fields (a ``fact``) from the key that workers read, and
-``apply_mode`` writes that key from a restored copy. ``adopt_mode`` returns new fields for a copy
-that differs from the key. ``prefix`` ends with a colon, and ``account`` is "CHANNEL:PROVIDER".
+``apply_mode`` writes that key from a restored copy. ``adopt_mode`` compares the key with the copy's
+fields (``known``), and returns up-to-date fields if they differ. ``prefix`` ends with a colon, and
+``account`` is "CHANNEL:PROVIDER".
 """

@@ -55,7 +55,7 @@ class Receiver(NamedTuple):
 
 
 def as_received(cause: SuppressionCause, providers: Sequence[AnyProvider]) -> SuppressionCause:
-    """Returns a STOP cause with the purpose and the scope of the provider that received it.
+    """Returns a STOP cause with the purpose and ``stop_scope`` of the provider that received it.
 
     Any other cause, or one from an unknown provider, is returned unchanged.
     """
@@ -105,9 +105,10 @@ def is_outdated(cause: SuppressionCause, started: str | None) -> bool:
 
 
 def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionEdit) -> bool:
-    """Applies a reply to the edit of a suppression, and returns whether the suppression changes.
+    """Applies a reply to a suppression, and returns whether the suppression changes.
 
-    The edit must have been read with the reply's ``reply_marks``. A repeated reply does nothing.
+    ``edit`` is the suppression as it was read, together with the reply's ``reply_marks``. It
+    collects the changes for the caller to store. A repeated reply does nothing.
     """
     done, *starts = edit.marks
     if edit.marks[done]:
@@ -153,8 +154,9 @@ def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | Non
 def covers_own_message(stops: Sequence[SuppressionCause], senders: Sequence[AnyProvider]) -> bool:
     """Whether one of the STOPs was sent to one of ``senders``, or to a provider of equal purpose.
 
-    ``senders`` are the providers that may send a notification. A STOP to a tenant counts only for
-    providers at which tenants have accounts.
+    ``senders`` are the providers that may send a notification. If the result is true, the
+    notification is blocked even if the STOP's scope would spare it. A STOP to a tenant counts only
+    for providers at which tenants have accounts.
     """
     return any(
         provider.name == stop.source or purpose_name(provider) == stop.purpose

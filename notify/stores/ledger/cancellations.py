@@ -69,6 +69,7 @@ _TIMES: Final = ("before", "made_at", "scheduled_before", "revoked_before")
 class AcceptedAs(NamedTuple):
     """When and how a notification was accepted, which decides whether a cancellation covers it.
 
+    ``created_at`` is when it was built, and ``first_queued`` when it was published to RabbitMQ.
     ``generation`` is 1 unless the notification was sent again under its id, as by an operator's
     replay.
     """
@@ -83,7 +84,7 @@ class AcceptedAs(NamedTuple):
     def queued(
         cls, id: str, labels: Mapping[str, str] | None, at: datetime, generation: int = 1
     ) -> "AcceptedAs":
-        """Builds the value for a notification with a single known time, used for both fields."""
+        """Builds the value with ``at`` as both ``created_at`` and ``first_queued``."""
         return cls(id, labels or {}, at, at, generation)
 
     @classmethod
@@ -119,8 +120,9 @@ class Cancellation:
     made_at: datetime | None = None
     """When the cancellation was made, if ``before`` was in the future then."""
     scheduled_before: datetime | None = None
-    """The cutoff that replaces ``before`` for notifications with a ``send_at``, if a later
-    cancellation has spared them."""
+    """An earlier cutoff for notifications with a ``send_at``. It is set when a cancellation that
+    covers them is merged with a later one that spares them.
+    """
     revoked_before: datetime | None = None
     """The cutoff for the notifications that were cancelled because an API key was revoked."""
     revoked_by: str = ""
@@ -250,9 +252,9 @@ class CancellationSteps(LedgerBase):
     def cancel(self, *cancellations: Cancellation) -> None:
         """Makes workers archive the notifications that match, instead of sending them.
 
-        Each cancellation is merged with an earlier one that has the same selector. The script
-        refuses the write unless it was given the stored entry, so the merge is repeated until it
-        succeeds.
+        Each cancellation is merged with an earlier one that has the same selector. The write is a
+        compare-and-set: if Redis has another entry than expected, the script returns that entry,
+        and the write is repeated with the two merged.
         """
         pending, lacks_replicas = [(each, each, ["", ""]) for each in cancellations], None
         while pending:
@@ -363,7 +365,7 @@ def selectors(
             found.append(f"{ID} {internal.first_id}")
         found += [f"{BATCH} {internal.in_batch}"] if internal.in_batch else []
         found += [f"{RECIPIENT} {internal.person}"] if internal.person else []
-        if internal.origin == id:  # the recipient of a broadcast or an event is nobody
+        if internal.origin == id:  # a broadcast or an event has no real recipient
             recipient_key = ""
         id = internal.run or id
     if recipient_key:
@@ -404,7 +406,7 @@ def tag(selector: str) -> str:
 
 
 def tags(own: Sequence[str]) -> str:
-    """Returns the tags of the label and template selectors in ``own``, joined into one string."""
+    """Returns the tags of those selectors that name a label or a template, as one string."""
     return "".join([tag(each) for each in own if each.startswith((LABEL, TEMPLATE))])
 
 

@@ -6,7 +6,8 @@ hash, its *bucket*. The archiver process calls this module to compact records if
 ``redis.compact_after`` is set, and to delete expired tombstones. ``tombstones`` describes the
 format.
 
-Each partition of the ledger has a hash ``PREFIX:compacted``, which outlasts all its buckets:
+The ledger is divided by id into partitions. Each has a hash ``PREFIX:compacted``, which outlasts
+all its buckets:
 
     buckets   the number of buckets
     until     the second in which the last tombstone expires
@@ -83,7 +84,7 @@ end
 # that would outlast the archive's copy. The record of a run (a workflow for one person) is replaced
 # only if the caller has checked that the run is over.
 #
-# KEYS: the partition's marker.
+# KEYS: the partition's ``marker``; see ``partitions``.
 # ARGV: the prefix, 1 if the runs are known to be over, then for each record its id, its generation,
 # and until which second the archive keeps it.
 # Returns the number of replaced records, and then, for each run that needs the check, its id and
@@ -129,7 +130,7 @@ return reply
 )
 
 # Deletes the expired tombstones in a range of buckets, and returns the total number of buckets.
-# KEYS: the partition's marker.
+# KEYS: the partition's ``marker``; see ``partitions``.
 # ARGV: the prefix, the first bucket and the size of the range.
 _SWEEP: Final = Script(
     TOMBSTONE_FUNCTIONS

@@ -41,12 +41,13 @@ class NextStep:
     """The provider to retry with after an unknown outcome. Only it can recognize the duplicate."""
     rate_limited: int = 0
     refusals: int = 0
-    """With ``rate_limited``: the values for the retry's ``Envelope``. ``rate_limited`` counts the
-    attempts that used up no retry, and ``refusals`` the latest attempts in a row that met a rate
-    limit."""
+    """How many of the latest attempts in a row have met a rate limit. ``rate_limited`` counts all
+    attempts that used up no retry. Both are passed on in the retry's ``Envelope``.
+    """
     held: int = 0
-    """The seconds of waiting that do not count as time for retries, for ``Envelope.deferred``. The
-    name differs because it is stored, and shown by ``--json``."""
+    """The seconds of waiting that do not count against the time allowed for retries. This becomes
+    ``Envelope.deferred``, but keeps its own name, which is stored and shown by ``--json``.
+    """
 
     @property
     def state(self) -> str:
@@ -138,7 +139,10 @@ class LedgerEntry:
 
     @property
     def awaits_content(self) -> bool:
-        """Whether a repeat of the request would be sent, or would replace a lost dead letter."""
+        """Whether the content was lost with a queue, so that a repeated request must supply it.
+
+        The repeat would then be sent, or would replace a lost dead letter.
+        """
         return self.is_lost or (self.ended_by_recovery and self.unpublished)
 
     @property
@@ -150,7 +154,7 @@ class LedgerEntry:
     def progress(self) -> Progress:
         """The record as a ``Progress``, from which the status that users see is derived."""
         reason = self.step.reason if self.step and self.step.do == "dead" else ""
-        is_replayed = self.state == "waiting" and self.step is None  # its generation is new
+        is_replayed = self.state == "waiting" and self.step is None  # no attempt since the replay
         is_released = self.state == "sending" and self.lease_until == EPOCH  # nothing was sent
         if self.state in ("dead", "unknown"):
             state = State.FAILED
@@ -177,7 +181,7 @@ def read_attempt(stored: dict[str, Any]) -> dict[str, Any]:
 
 
 def _final_state(provider: str) -> str:
-    """Returns the state of a finished record, from the provider's part of the stored string."""
+    """Returns a finished record's state, which replaces the provider's name unless it was sent."""
     return provider.removeprefix(CLOSED) if provider.startswith(CLOSED) else "sent"
 
 

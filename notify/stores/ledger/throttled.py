@@ -56,7 +56,8 @@ end
 # Writes the note of a wait for the throttle.
 _RECORD: Final = Script(_FUNCTIONS + "if not is_erased() then write() end")
 # Writes the note of a wait for another cause. Returns 0 if the queue has too many notes, and
-# otherwise 1. It never replaces a throttle's note, because ``notify recover`` needs that.
+# otherwise 1. It never replaces a throttle's note, because ``notify recover`` needs those notes
+# after a data loss.
 # Further KEYS: ``held-in`` and ``held-over``
 _RECORD_WAIT: Final = Script(
     _FUNCTIONS

@@ -6,8 +6,9 @@ failing; see ``streaks``. The kind of a failure decides how many are needed: thr
 enough, but it takes twenty refused recipients.
 
 A provider's configuration lists known error codes and their meanings. Such lists are never
-complete, so a listed code only changes how many failures are needed. Every failure counts towards
-some streak, except an opt-out or a block. The module does no I/O.
+complete, so a listed code only changes how many failures are needed. Only a few failures do not
+count at all, such as an opt-out, a message that the provider has blocked on purpose, and most
+receipts that blame the recipient. The module does no I/O.
 """
 
 from enum import StrEnum
@@ -48,7 +49,9 @@ class FailureKind(StrEnum):
     UNDELIVERED = "undelivered"
     """Any other receipt that says that the message did not arrive."""
     MISSING = "missing"
-    """An interim receipt that no final receipt has followed within ``RECEIPT_WITHIN``."""
+    """A receipt that says that the message is on its way, with no final receipt within
+    ``RECEIPT_WITHIN``.
+    """
 
 
 NEEDED: Final = dict.fromkeys(FailureKind, 3) | {
@@ -64,7 +67,8 @@ RECEIPT_WITHIN: Final = 60.0
 PATIENCE: Final = {
     FailureKind.LIMITED: 300.0,
     FailureKind.DEFERRED: 900.0,
-    # When our API stops, the messages of its last seconds have only their interim receipts.
+    # If Notify's HTTP API stops, the last messages before that miss their final receipts through no
+    # fault of the provider.
     FailureKind.MISSING: 2 * RECEIPT_WITHIN,
 }
 """For how many seconds failures of these kinds must go on before they count, because a healthy

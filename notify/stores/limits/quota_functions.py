@@ -7,9 +7,9 @@ times are rounded up to a 3,600th of the period, so a quota's memory does not gr
 A quota has two keys. A hash has the amount in each bucket, and their sum as ``used``. A sorted set
 has the buckets' names in the order of time.
 
-The provider may count a message at any moment of its send. A send therefore counts from its
-reservation until one period after its end. If the worker dies, the end of the reservation's lease
-is taken as the send's end.
+The provider may count a message at any moment of its send. A send therefore counts from the moment
+at which a worker reserves room for it, until one period after the send has ended. If the worker
+dies, the send is taken to end when that reservation expires.
 """
 
 from typing import Final

@@ -31,7 +31,9 @@ MOST_FAILURES_PER_KEY: Final = 20
 MOST_SUCCESSES: Final = 50
 """The number of routes, and of senders, whose latest success is kept for each source."""
 LONGEST_LAG: Final = 300_000_000
-"""Microseconds. A success never ends the failure of a message that was sent this much later."""
+"""A success cannot end the failure of a message that was sent more than this many microseconds
+after the successful one.
+"""
 _ASSUMED: Final = "assumed"
 _KINDS: Final = {each.value: each for each in FailureKind}
 
@@ -71,8 +73,8 @@ class Failure(NamedTuple):
 
         It counts if it was both sent and reported after the success, or was sent more than
         ``LONGEST_LAG`` after it. So one message that fails on every retry does not count against a
-        provider that sends others. Nor does a failure whose receipt merely came sooner than the
-        receipt of a delivery.
+        provider that sends others. Nor does a failure that was reported before the success was,
+        because receipts of failures may simply arrive faster.
         """
         if success is None or self.at > success.at + LONGEST_LAG:
             return True

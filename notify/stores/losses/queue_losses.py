@@ -58,7 +58,8 @@ class QueueLosses:
     any_moved: bool = False
     """Whether notifications of normal priority may have been moved to the bulk queues.
 
-    A notification's record does not say which queue it was in, so both must then be considered.
+    A notification's record does not say which queue it was in, so a loss of either the normal or
+    the bulk queue then counts.
     """
     only: Collection[str] = ()
 
@@ -71,7 +72,10 @@ class QueueLosses:
         return any(since < each for each in (self.times.get(queue), stated) if each)
 
     def cover(self, channel: str, priority: str, since: datetime, delay: int = 0) -> bool:
-        """Whether a message that was published at ``since``, with ``delay`` seconds, is lost."""
+        """Whether a message that was published at ``since`` was in a queue that has lost it.
+
+        The message first spends ``delay`` seconds in a delay queue, and then enters its work queue.
+        """
         if delay and self.of_queue(delay_queue(priority, delay), since):
             return True
         queued = since + timedelta(seconds=delay)

@@ -47,7 +47,8 @@ class ServerIdentity:
         _, history, seen_at = last
         uptime = info.get("uptime_in_seconds", "")
         ran_together = uptime.isdecimal() and int(uptime) - 1 > now - seen_at
-        # A promoted replica also ran beside its primary, but has that primary's replication id.
+        # If both servers were running at once, two independent servers share the address. The
+        # exception is a failover: the promoted replica names the old primary's replication id.
         if ran_together and history != info.get("master_replid2"):
             log.error("two Redis servers have one address", extra=recurring(address=self._address))
         else:

@@ -61,7 +61,7 @@ class MajoritySentinels(Sentinel):
                 states.append(state)
             if len(states) > len(sentinels) // 2 and self._usable(states, service_name):
                 break
-        # Ask the sentinels that did not answer last from now on, to avoid repeating their timeouts.
+        # Move the silent sentinels to the end of the list, to avoid repeating their timeouts.
         self.sentinels = sorted(sentinels, key=lambda each: each in silent)
         if state := self._usable(states, service_name):
             return state["ip"], state["port"]
@@ -138,7 +138,7 @@ class ServerConnection(redis.Connection):
 
     def on_connect_check_health(self, check_health: bool = True) -> None:
         super().on_connect_check_health(check_health)
-        with suppress(redis.ResponseError):  # not allowed, or renamed
+        with suppress(redis.ResponseError):  # The server may forbid INFO, or have renamed it.
             self.send_command("INFO", check_health=False)
             lines = str(self.read_response()).splitlines()
             identity_at(self.host, self.port).remember(dict(e.partition(":")[::2] for e in lines))
@@ -256,7 +256,7 @@ class SlotMap:
         finally:
             for pool in self._pools.copy().values():
                 pool.disconnect(inuse_connections=False)
-        # Raised outside the handler, it keeps the system's error as its context.
+        # Raising outside the ``except`` block keeps the operating system's error as the context.
         raise cause if isinstance(cause, redis.RedisError) else redis.ConnectionError()
 
     def follow(self, moved: MovedError) -> None:

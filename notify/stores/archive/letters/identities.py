@@ -4,9 +4,9 @@ A dead letter is a notification that was given up. RabbitMQ may deliver it to th
 each is stored under a unique *identity*. Ordinarily that is a hash of its id, generation (the
 number of the send under that id), content and reason.
 
-But an id may be used for a new notification once its retention has ended, and that may fail in just
-the same way. Such a letter is no duplicate, so its identity also includes the time at which it was
-accepted.
+But an id may be used for a new notification once its *retention* (the time for which Notify
+recognizes duplicates) has ended, and the new one may fail in just the same way. Such a letter is no
+duplicate, so its identity also includes the time at which it was accepted.
 """
 
 from collections import defaultdict

@@ -102,15 +102,16 @@ class SecretLetters:
 class DeadLetterFilter:
     """Selects the dead letters that match all given fields, with ``since <= dead_at < until``.
 
-    An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
-    must have all ``labels``. ``up_to`` is a letter's number, and leaves out those archived after
-    it. ``needs_attention`` selects the open letters, except cancelled and suppressed ones.
+    An empty string selects letters without a value. ``recipient`` is compared in its normalized
+    form. A letter must have all ``labels``. ``up_to`` is a letter's number, and leaves out those
+    archived after it. ``needs_attention`` selects the letters that nobody has dealt with yet,
+    except cancelled and suppressed ones.
     ``except_codes`` is a tuple of error codes and a time in epoch seconds, and leaves out the
     letters that have died with one of these codes since then.
 
-    ``text`` is a case-insensitive substring of subject, body, data or detail. It has no index, so
-    every letter that matches the rest is read. In the letters that ``secrets`` describes, only the
-    detail is searched.
+    ``text`` is a case-insensitive substring of subject, body, data or detail (the error's text). It
+    has no index, so every letter that matches the rest is read. In the letters that ``secrets``
+    describes, only the detail is searched.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -219,7 +220,7 @@ class Search:
         index_fields = INDEXES.get(self.index, ())
 
         def column(name: str, field: str) -> ColumnElement[Any]:
-            """Wraps the column so that no index fits it, unless its index is the chosen one."""
+            """Wraps the column so that no index fits it, unless the chosen index has it."""
             usable = (self.covered or field in index_fields) and getattr(wanted, field)
             return letters[name] if usable else func.coalesce(letters[name], "")
 
@@ -240,8 +241,8 @@ class Search:
                 same = (other.c.dead_seq == letters.seq, other.c.dead_at == letters.dead_at)
                 found.append(exists().where(*_is_label(other, label), *same))
         if wanted.needs_attention:
-            # The + "" keeps the planner from using these columns' indexes instead of the chosen
-            # one.
+            # Appending an empty string keeps the planner from using these columns' indexes instead
+            # of the chosen one.
             found.append(letters.state + "" == OPEN)
             found.append((letters.reason + "").not_in([*map(str, INTENDED_REASONS)]))
         if wanted.except_codes:

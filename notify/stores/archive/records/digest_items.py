@@ -1,8 +1,8 @@
 """Stores which digest each workflow run was collected into, with lookups in both directions.
 
 A *run* is one workflow sent to one person. A *digest* collects several runs, its *items*, and sends
-their messages combined. Status lookups, cancellations and withdrawals need to get from an item to
-its digest and back.
+their messages combined. A *broadcast* starts one run for each of many people. Status lookups,
+cancellations and withdrawals need to get from an item to its digest and back.
 
 The *link* is a few columns of the item's record in the archive, so it is purged, erased and copied
 with that record. The columns are derived from the event histories of the item and the digest, and
@@ -76,7 +76,11 @@ def digests_of_broadcast(
 
 
 def select_links(broadcast: str) -> Select[Any]:
-    """Selects the links of a broadcast's items from an index. Each has a different digest."""
+    """Selects the links of those runs of a broadcast that have joined a digest.
+
+    No digest occurs twice, because a digest is for one person, and a broadcast has only one run for
+    each person.
+    """
     # The columns are wrapped in expressions that no index fits, so a join must begin with the
     # links.
     columns = (
@@ -137,7 +141,7 @@ def link_items(connection: Connection, query: Select[Any]) -> None:
     items = {row.seq: record_from_row(row) for row in connection.execute(query) if row.latest}
     digests = {seq: joined_digest(item.id, item.attempts) or "" for seq, item in items.items()}
     rows = []
-    while digests:  # Another round follows the items that moved to a split-off digest.
+    while digests:  # Repeat for the items that their digest has passed on to another digest.
         digests = {seq: clean(id, MAX_TEXT) for seq, id in digests.items()}
         histories, parts = _histories(connection, {*digests.values()}), {}
         for seq, id in digests.items():

@@ -54,9 +54,9 @@ def insert_result_callbacks(
     for change, run in runs.items():
         last = reported.get((run.id, run.generation))
         if last is None or last.state != run.result or last.at < micros(run.created_at):
-            # The webhook's ``sequence``, which orders a run's callbacks, is a time and not the
-            # change's number. After a restore those numbers first repeat, and then exceed the
-            # integers that JavaScript can represent exactly.
+            # The webhook's ``result_sequence``, which orders a run's results, is a time. The number
+            # of the record's change would not do: after a restore, those numbers first repeat, and
+            # then jump beyond the integers that JavaScript can represent exactly.
             sequence = max(micros(now), previous.get(run.id, 0) + 1)
             at = instant(sequence)
             with suppress(InvalidNotification):  # an invalid run may give an invalid webhook

@@ -51,7 +51,8 @@ def latest_records(archive: Database, since: datetime) -> Iterator[list[Notifica
 def has_open_records(archive: Database, since: datetime, until: datetime) -> bool:
     """Whether any record that changed in that period may still have messages to send.
 
-    That is a record that is waiting, or a routed one, whose child notifications may be waiting.
+    That is a record that is waiting, or one in the state ``routed``: it has produced other
+    notifications, as a workflow produces messages, and those may be waiting.
     """
     query = select(_RECORDS.seq).where(
         _RECORDS.changed_at.between(micros(since), micros(until)),
@@ -66,7 +67,8 @@ def letter_summaries(
 ) -> dict[tuple[str, int], LetterStanding]:
     """Returns the dead letters of these ids, by id and generation.
 
-    Conflicts are left out, because such a letter is of another notification that had the same id.
+    Letters with the reason ``conflict`` are left out: each is of a different notification, which
+    was refused because its id was already in use.
     """
     letters = DEAD_LETTERS.c
     query = select(*letters["id", "generation", "digest", "state", "reason"])

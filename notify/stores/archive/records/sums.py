@@ -35,8 +35,9 @@ from notify.stores.archive.schema import (
 _APPLICATION: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
 _FAILED_OUTCOMES: Final = ("temporary", "permanent", "unknown")
 _REJECTIONS: Final = (Reason.REFUSED, Reason.RECIPIENT_REFUSED, Reason.ENDPOINT_GONE)
-# How much longer than the records each table is kept. An id's prefix may be unique to one
-# notification, so the sums by application can be many, and are kept only as long as charts need.
+# How much longer than the records each table is kept. An id's prefix, which is taken as its
+# application, may be unique to one notification. So the sums by application can be many, and are
+# kept only as long as charts need.
 _OUTLIVES: Final = {
     ACTIVITY: timedelta(days=90),
     PROVIDER_ERRORS: timedelta(days=90),
@@ -166,7 +167,8 @@ def count_changes(
         total[0] += sign
         total[1] += sign * max(0.0, (record.changed_at - record.created_at).total_seconds())
         prefix, colon, _ = record.id.partition(":")
-        # The prefix of a message such as "order-7:sms" is the id of its run, and no application.
+        # In the id of a workflow's message, such as "order-7:sms", the prefix may be the id of the
+        # workflow's run and not an application's name.
         is_own = (
             record.id.startswith(CALLBACK_PREFIX) or InternalLabels(record.labels).run == prefix
         )
@@ -200,7 +202,7 @@ def new_failures(
 
 
 def count_failures(connection: Connection, failures: Iterable[tuple[int, str, str]]) -> None:
-    """Adds results of ``new_failures``."""
+    """Adds the failed attempts that ``new_failures`` has returned to the sums."""
     add_to_sums(
         connection, PROVIDER_ERRORS, {key: [count] for key, count in Counter(failures).items()}
     )

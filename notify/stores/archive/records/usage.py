@@ -60,8 +60,9 @@ _CURSOR: Final = func.coalesce(
 )
 _RESTORED_AT: Final = select(META.c.value).where(META.c.name == RESTORED)
 _NAMES: Final = select(USAGE_APPLICATIONS)
-# Each row is ``seq``, ``state``, and what ``_count`` unpacks. Callers filter the states, so that no
-# planner prefers an index that begins with the state.
+# Each row is ``seq``, ``state``, and what ``_count`` unpacks. The states are filtered in Python,
+# because a condition in SQL could make the query planner choose an index that begins with the
+# state.
 _MESSAGES: Final = select(
     *_RECORDS["seq", "state", "application", "labels", "channel", "provider", "country"],
     func.coalesce(_RECORDS.sent_at, _RECORDS.changed_at),

@@ -175,7 +175,8 @@ def save_receipts(
     stored = _StoredRecords(connection, ids)
     with delivery_changes(connection) as deliveries:
         settled = insert_receipts(connection, new, stored.known, deliveries.add_complaint, sharing)
-    # Without an id, a receipt could miss its record in another partition's transaction.
+    # A receipt that lacks the notification's id may belong to any partition, so another writer may
+    # be storing its record right now.
     if turn and any_unmatched(connection, [key for key, each in new.items() if not each.id]):
         raise NeedsAllPartitions
     if settled:
@@ -408,7 +409,7 @@ def delete_records(
 
 
 def delete_records_of_letters(connection: Connection, ids: Iterable[str | None]) -> None:
-    """Deletes the records of these ids that were kept only for dead letters that are gone now."""
+    """Deletes these ids' failed or superseded records that no longer have a dead letter."""
     columns, letters = NOTIFICATIONS.c, DEAD_LETTERS.c
     delete_records(
         connection,

@@ -132,7 +132,8 @@ def _create_privacy_logs() -> None:
     )
 
 
-# The following functions are public because ``from_schema_7`` creates these tables too.
+# The following functions are public because ``from_schema_7``, which converts the archives of
+# release 0.1 to this schema, creates these tables too.
 
 
 def create_batch_rows() -> None:

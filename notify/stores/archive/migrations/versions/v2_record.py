@@ -170,5 +170,6 @@ def _cut_wide_values(connection: sa.Connection) -> None:
                 connection.execute(sa.update(letters).where(column == text).values({column: cut}))
                 changed = True
     if changed and connection.dialect.name == "postgresql":
-        # The old versions of these rows would be indexed too, unless the table is written anew.
+        # PostgreSQL would also index the rows' old, uncut versions. This change of type, which
+        # alters nothing, makes it rewrite the table without them.
         op.alter_column(letters.name, "attempt", type_=sa.Integer, postgresql_using="attempt + 0")

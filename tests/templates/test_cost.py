@@ -98,7 +98,7 @@ def test_a_link_with_many_values_is_read_once(monkeypatch):
             return search(text, start)
 
     monkeypatch.setattr(positions, "_AFTER_HOST", Counting())
-    html = '<a href="https://example.com/?' + positions.GUARDS["_query"]("a" * 100) * 500 + '">'
+    html = '<a href="https://example.com/?' + positions.SANITIZERS["_query"]("a" * 100) * 500 + '">'
     assert positions.verify_links(html).count("a") > 50_000
     assert sum(read) < 2 * len(html)
 

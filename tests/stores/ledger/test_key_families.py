@@ -207,7 +207,7 @@ def fill_every_family(stores, driver):
     stores.ledger.worker_notes.begin(RedisSettings())
     stores.ledger.worker_notes.renew()
     driver.raw.set(f"{driver.prefix}:again:{OWNER}", "a copy for a second try", ex=600)
-    stores.redis.execute(stores.ledger.latest_codes.note_command(sms()))
+    stores.redis.execute(stores.ledger.latest_codes.record_command(sms()))
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
 
     limits = LimitSettings.model_validate({"rate": "50/s", "concurrency": 5, "daily": 100})

@@ -24,7 +24,7 @@ from notify.testing.sandbox import Sandbox
 from tests.support.archive.postgres import PostgresServer
 from tests.support.deployment import Deployment, new_archive
 from tests.support.looping import closing_transfers
-from tests.support.rabbitmq.vhost_pool import VhostPool
+from tests.support.rabbitmq.vhost_pool import Loan, VhostPool
 from tests.support.rabbitmq.vhosts import Vhost, new_vhost
 
 pytest_plugins = [
@@ -162,11 +162,11 @@ def deploy(
     made: list[Deployment] = []
     loan = None
 
-    def borrow(topology: Topology) -> str:
+    def borrow(topology: Topology) -> Loan:
         nonlocal vhost, loan
         loan = resources.enter_context(pool.lend(servers, topology))
         vhost = loan.vhost
-        return vhost.url
+        return loan
 
     def make(**options: Any) -> Deployment:
         deployment = Deployment(
@@ -174,7 +174,7 @@ def deploy(
             sandbox=sandbox,
             servers=options.pop("servers", servers),
             vhost_url=vhost.url if vhost else servers.broker_urls[0],
-            choose_vhost=None if vhost else borrow,
+            borrow_vhost=None if vhost else borrow,
             prefix=f"t{uuid4().hex[:8]}",
             cluster_url=options.pop("cluster_url", cluster_url),
             options=options,

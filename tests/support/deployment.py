@@ -37,6 +37,7 @@ from notify.stores.redis import cluster
 from notify.testing.sandbox import Sandbox
 from tests.support.forking import Fork, run_python
 from tests.support.rabbitmq.amqp_client import connect, drop
+from tests.support.rabbitmq.vhost_pool import Loan
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
@@ -162,8 +163,8 @@ class Deployment:
     processes: list[Process] = field(default_factory=list)
     fork: bool = True
     """False makes each process a new interpreter, for tests of its imports or its memory."""
-    choose_vhost: Callable[[Topology], str] | None = None
-    """Returns the URL that replaces ``vhost_url``, once the configuration's topology is known."""
+    borrow_vhost: Callable[[Topology], Loan] | None = None
+    """Provides the virtual host in place of ``vhost_url``, once the topology is known."""
 
     def __post_init__(self) -> None:
         values: dict[str, Any] = {
@@ -194,11 +195,14 @@ class Deployment:
         if self.cluster_url:
             self.environ["NOTIFY_REDIS_CLUSTER_URL"] = self.cluster_url
         self.settings: Settings = load_settings(environ=self.environ)
-        if self.choose_vhost:
-            self.vhost_url = self.choose_vhost(provision.wanted(self.settings))
-            self.environ["NOTIFY_BROKER_URLS"] = self.vhost_url
+        loan = self.borrow_vhost and self.borrow_vhost(provision.wanted(self.settings))
+        if loan:
+            self.vhost_url = self.environ["NOTIFY_BROKER_URLS"] = loan.vhost.url
             self.settings = load_settings(environ=self.environ)
-        self.declare()
+        if loan and loan.declared:
+            self._record_topology()
+        else:
+            self.declare()
         redis = self.settings.redis
         self.ledger = Ledger(cluster.connect(redis), prefix=redis.prefix)
         self.store = DeadLetterStore(self.settings.archive.url)
@@ -207,6 +211,11 @@ class Deployment:
         """Declares the topology. On a busy machine a new queue can take longer than a confirm."""
         patient = self.settings.broker.model_copy(update={"confirm_timeout": 60.0})
         provision.declare_all(self.settings.model_copy(update={"broker": patient}))
+
+    def _record_topology(self) -> None:
+        """Does only Redis's part of a declaration, for a topology that the pool has verified."""
+        with patch.object(provision, "declare"), patch.object(Management, "set_policy"):
+            self.declare()
 
     def _own(self, config: Path) -> dict[str, str]:
         # Nothing fails over to a sandbox, so with this option its mail server counts as a real one.

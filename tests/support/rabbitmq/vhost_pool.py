@@ -147,10 +147,12 @@ def _appears_in_use(vhost: Vhost) -> bool:
 def _is_as_declared(loan: Loan) -> bool:
     """Deletes additional exchanges first, because every worker leaves some behind."""
     found = _definitions(loan.vhost)
-    added = [each for each in found["exchanges"] if each not in loan.declared["exchanges"]]
+    added = {each["name"] for each in found["exchanges"] if each not in loan.declared["exchanges"]}
     with _channel(loan.vhost) as channel:
-        for each in added:
-            channel.exchange_delete(each["name"])
+        for name in added:
+            channel.exchange_delete(name)
         if _queues_in_use(loan, channel):
             return False
-    return (_definitions(loan.vhost) if added else found) == loan.declared
+    found["exchanges"] = [each for each in found["exchanges"] if each["name"] not in added]
+    found["bindings"] = [each for each in found["bindings"] if each["source"] not in added]
+    return found == loan.declared

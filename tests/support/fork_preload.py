@@ -6,6 +6,7 @@ import pkgutil
 
 import notify
 from notify.config import profiles
+from notify.config.environment import set_variables
 from notify.config.types import Strict
 
 # The libraries import these only when a program first uses them.
@@ -14,6 +15,7 @@ LATE_IMPORTS = (
     "anyio._backends._asyncio",
     "billiard.pool",
     "celery.app.control",
+    "celery.app.events",
     "celery.app.log",
     "celery.apps.worker",
     "celery.backends.base",
@@ -21,12 +23,15 @@ LATE_IMPORTS = (
     "celery.events.receiver",
     "celery.worker.autoscale",
     "celery.worker.components",
+    "celery.worker.strategy",
     "kombu.transport.pyamqp",
     "phonenumbers",
     "phonenumbers.data.region_DE",
     "psycopg",
     "sqlalchemy.dialects.postgresql",
     "sqlalchemy.dialects.sqlite",
+    "uvicorn.lifespan.on",
+    "uvicorn.loops.auto",
 )
 
 
@@ -45,5 +50,7 @@ for name in (*LATE_IMPORTS, "tests.support.forking"):
 build_validators(Strict)
 for name in profiles.shipped_names():
     profiles.shipped(name)
+# A variable that sets no key is compared with dozens of patterns, which this compiles.
+set_variables({"NOTIFY_CONFIG": "config"})
 # Otherwise each fork's first collection would touch, and so copy, all of that memory.
 gc.freeze()

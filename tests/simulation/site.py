@@ -183,6 +183,7 @@ class Site(ExitStack):
         """Processes share metrics and compiled templates, and log errors to the history.
 
         A single message fills a page, and is enough traffic for a probe that may be lost.
+        Faults happen outside a round trip, so a connection to Redis needs no check and no renewal.
         """
         metrics = WorkerMetrics()
 
@@ -207,5 +208,7 @@ class Site(ExitStack):
             "notify.delivery.probes._ONE_IN": 1,
             "notify.templates.directory.Templates.replace": load,
             "notify.worker.assembly.WorkerMetrics": lambda: metrics,
+            "notify.stores.redis.redis_internals.ServerConnection._is_due": lambda _: False,
+            "notify.stores.redis.redis_internals.ServerConnection.can_read": lambda *_, **__: False,
             "logging.Logger.handle": log,
         }

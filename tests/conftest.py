@@ -18,6 +18,7 @@ from hypothesis import settings
 pytest.register_assert_rewrite("tests")
 
 from notify.core.time.clock import SITE_CLOCK, SiteClock
+from notify.local.second_terminal import forget_earlier_run
 from notify.runtime.loop.runner import EventLoop
 from notify.stores.broker.topology import Topology
 from notify.testing.sandbox import Sandbox
@@ -51,6 +52,8 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 for _number in (signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM):
     if signal.getsignal(_number) is signal.SIG_IGN:
         signal.signal(_number, lambda *_: None)
+# In a terminal that has loaded var/up/env, the tests would otherwise use the servers of ops/up.
+forget_earlier_run()
 # Containers often forbid bytecode: then every process of every test compiles all of Notify anew.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

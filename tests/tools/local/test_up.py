@@ -139,19 +139,27 @@ def test_a_reserved_port_is_not_given_out_again_although_nothing_listens(monkeyp
         assert choose(["other"])["other"] != first + 1
 
 
-def test_a_new_run_forgets_the_variables_of_an_earlier_one(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    "start",
+    [
+        "from notify.local.second_terminal import forget_earlier_run as forget; forget()",
+        "import tests.conftest",
+    ],
+    ids=["up", "tests"],
+)
+def test_a_new_run_forgets_the_variables_of_an_earlier_one(tmp_path, monkeypatch, start):
     monkeypatch.setenv("NOTIFY_LOG_LEVEL", "DEBUG")
     shutil.copy(ROOT / "config/notify.toml", tmp_path)
     dev = SampleApplication("dev", tmp_path, "127.0.0.1:1", callbacks_to=None, receipts=False)
     environ = dev.environ | {"NOTIFY_LOG_LEVEL": "INFO", "NOTIFY_CONSOLE_LISTEN": "127.0.0.1:2"}
     write_instructions(tmp_path, environ, dev)
     program = (
-        "import os; from notify.local.second_terminal import forget_earlier_run as forget;"
-        " forget(); names = 'CONFIG', 'LOG_LEVEL', 'API_LISTEN', 'API_KEY';"
+        f"import os; {start};"
+        " names = 'CONFIG', 'LOG_LEVEL', 'API_LISTEN', 'API_KEY';"
         " print(*(os.environ.get(f'NOTIFY_{name}') for name in names))"
     )
     script = f'. {tmp_path}/env; NOTIFY_API_LISTEN=mine {sys.executable} -c "{program}"'
-    printed = subprocess.check_output(["sh", "-ec", script], text=True, env=os.environ)
+    printed = subprocess.check_output(["sh", "-ec", script], text=True, cwd=ROOT)
     assert printed.split() == ["None", "DEBUG", "mine", "None"]
 
 

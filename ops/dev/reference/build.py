@@ -3,7 +3,7 @@
 To change a page, change its source (a help text, a docstring, a profile) and run ops/generate.
 Only the notes of a vendor's page are edited in place.
 That first renews ops/openapi.json, from which the HTTP API's page is made.
-tests/ops/manual/test_reference.py fails while a page is out of date.
+tests/codebase/test_reference.py fails while a page is out of date.
 """
 
 import ast

@@ -33,7 +33,7 @@ PROOFS = {
 """The first words of a guarantee, with its drills.
 
 Every drill also checks that a notification has one record. The simulation checks the guarantees of
-occurrences and sequences, and ``codebase/test_quick.py`` names a test for each guarantee.
+occurrences and sequences, and ``codebase/test_essential.py`` names a test for each guarantee.
 """
 
 

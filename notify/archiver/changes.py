@@ -55,6 +55,12 @@ class ChangeKeeper:
     Several keepers may run at once. ``archiver=True`` notes in Redis that an archiver has run, so
     that workers wait for it after a later loss. A one-off command passes False. Methods raise
     ``Unavailable``.
+
+    The archive numbers the changes, and Redis stores its *position*: the number up to which it has
+    them all. A ``LogPage`` has the log's oldest changes, that position, and the identity of the
+    archive to which it refers. Its ``lost`` is set while sending is paused because Redis has lost
+    data. With ``is_held``, the pause also lasts until the results of sends and the schedules are
+    restored.
     """
 
     def __init__(self, redis: ChangeSync, archive: Database, *, archiver: bool) -> None:
@@ -79,6 +85,9 @@ class ChangeKeeper:
             # Check now whether Redis has lost delivery results too, because the pause in sending
             # that follows a loss must not end before that is known.
             self._redis.compare_counter(archived.get(COUNTER, 0))
+            # If the archive has changes beyond Redis's position that are not in the log, Redis has
+            # lost them. If the archive ends before that position, it is the archive that lacks
+            # changes.
             if restoring := has_others(connection, page.position, page.changes):
                 self._redis.mark_lost()
                 if not page.lost:
@@ -86,17 +95,24 @@ class ChangeKeeper:
             if last < page.position:
                 log.warning("the archive is older than Redis; copying changes", extra=event())
                 self._redis.request_recopy(True)
+            # Archive the log's changes.
             insert_acknowledgements(connection, page.changes, self._archive.subscriptions)
             position = last = save_changes(connection, page.changes, max(last, page.position))
+            # Collect the current state of the subjects in the next page of lost changes. The
+            # summaries of scheduled notifications (``SEND_ATS``) are left out, because Redis never
+            # has them.
             rows = changes_after(connection, page.position, PAGE) if restoring else []
             if len(rows) == PAGE:
                 position = rows[-1].seq
             subjects = {row.subject for row in rows if not row.subject.startswith(SEND_ATS)}
             restored = current_states(connection, subjects)
+            # Add what was deleted together with an erased person or address, or a deleted tenant.
+            # Such a deletion may have no change of its own in the archive.
             restored += current_states(connection, erased_with(restored))
             erased_at = suppressions_erased_with(restored)
             unknown = (e for e in current_states(connection, erased_at) if e.at is None)
             restored += (replace(each, at=erased_at[each.subject]) for each in unknown)
+        # After the commit, remove the page from the log, and write the restored subjects to Redis.
         complete = position == last
         settled = self._redis.settle(
             page, restored, position=position, complete=complete, archiver=self._archiver
@@ -117,6 +133,7 @@ class ChangeKeeper:
 
         ``archived`` holds the rows of the archive's ``meta`` table.
         """
+        # An archiver also has work if Redis has yet to note that an archiver has run.
         unannounced = self._archiver and page.position and not page.has_archiver
         if page.changes or (page.lost and not page.is_held) or unannounced:
             return True
@@ -184,6 +201,7 @@ class Copier:
         now, began = self._clock(), datetime.now(UTC)
         if now < self._next_recent:
             return
+        # ``ChangeKeeper`` sets this flag when it finds that the archive is older than Redis.
         recopy = self._redis.read(limit=1).recopy
         everything = recopy or now >= self._next_all
         if recopy:

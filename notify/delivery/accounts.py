@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+# Failures that do not count against an account: a bad recipient or content, a rate limit, and a
+# temporary refusal such as greylisting.
 _HARMLESS: Final = (FailureKind.RECIPIENT, FailureKind.LIMITED, FailureKind.DEFERRED)
 
 
@@ -127,10 +129,16 @@ class TenantAccounts:
         """Counts a failed attempt, and tells the application once if the account is failing.
 
         ``report`` publishes that status callback, and returns whether it could. Never raises.
+
+        ``reservation`` has the account that the attempt used, and says whether the attempt was the
+        breaker's trial. An account is *failing* after ``FAILURES_IN_A_ROW`` consecutive failures,
+        or after one denial of access. That is tracked apart from its breaker.
         """
         account, message, store = reservation.account, envelope.notification, self._stores.accounts
         assert account is not None
         evidence, is_denial = evidence_of(failure), failure.reason is Reason.PROVIDER_DENIED
+        # ``is_blocked`` means that the provider withheld the message on purpose, as for suspected
+        # fraud.
         counts = not (evidence in _HARMLESS or failure.is_blocked)
         if not (counts or reservation.account_trial):
             return
@@ -140,6 +148,8 @@ class TenantAccounts:
         is_evidence = result == "failed" or reservation.first_attempt or reservation.account_trial
         account.has_failed = True
         with suppress(LedgerUnavailable):
+            # The breaker ignores an empty ``result``. ``since`` is when the account began to be
+            # failing, or 0 if it is not.
             since, is_reported = store.remember_failure(
                 account.tenant,
                 account.stored,
@@ -155,6 +165,7 @@ class TenantAccounts:
             # a single tenant cannot cause that. The exception is a refusal of the site's own
             # credentials, which concerns everybody.
             name = f"tenant {account.tenant}"
+            # The site's credentials were used unless the account has its own, or is unusable.
             is_shared = not (account.stored.has_secrets or account.problem)
             if is_shared and is_denial and failure.fault is FaultScope.OUTAGE:
                 name = f"{message.id} {envelope.attempt}"

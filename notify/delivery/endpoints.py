@@ -43,11 +43,21 @@ _REMEMBERED: Final = 2000
 
 
 class DeliveryPipeline(Pipeline):
-    """Sends deliveries of tenants' events to their webhook endpoints. Thread-safe."""
+    """Sends deliveries of tenants' events to their webhook endpoints. Thread-safe.
+
+    ``Pipeline`` takes a message through these stages, which this class adapts. ``_reserve`` gets a
+    reservation, the right to use a provider within its limits. The message is then claimed (locked
+    in Redis), in a round trip that also makes the ``_reads``. ``_bind`` completes the reservation
+    for the send. Afterwards, ``_decide`` chooses a retry ("delay"), a final failure ("dead") or
+    neither, and ``_record`` stores the outcome. ``parts`` are ``Pipeline``'s other arguments.
+    """
 
     def __init__(self, name: str, settings: ChannelSettings, **parts: Any) -> None:
         super().__init__(name, settings, **parts)
+        # Decrypts an endpoint's ``sealed`` URL and secrets.
         self._open = lru_cache(_REMEMBERED)(self.stores.settings.encryption.open)
+        # By an endpoint's placeholder URL, the name under which its requests are limited and
+        # paused.
         self._receivers: OrderedDict[str, str] = OrderedDict()
         self._provider = next(
             (each for each in settings.providers if isinstance(each, EndpointProvider)), None
@@ -64,6 +74,7 @@ class DeliveryPipeline(Pipeline):
         return ClaimReads(endpoint=self.stores.endpoints.target_command(*_ids(notification)))
 
     def is_allowed(self, notification: Notification, endpoint: EndpointTarget | None) -> bool:
+        """Whether the site's allowlist of recipients, if it has one, permits the endpoint's URL."""
         if self.allowlist and endpoint:
             with suppress(ConfigError):  # ``_bind`` ends the delivery with this error
                 return self.allowlist.allows(self.name, self._open(endpoint.endpoint.sealed).url)

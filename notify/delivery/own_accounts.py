@@ -38,10 +38,14 @@ class OwnAccounts:
     def status(self, of_provider: ProviderStatus, *, urgent: bool) -> ProviderStatus:
         """Returns a provider's status, adjusted for the account's own circuit breaker."""
         health = self.health.get(of_provider.name, HEALTHY)
+        # ``trial_in`` is None while the account's breaker is closed. Otherwise it is the seconds
+        # until one send may test the account, and 0 if that test is due.
         if health.trial_in is None or of_provider.availability is not Availability.USABLE:
             return of_provider
         if not health.trial_in:
             return replace(of_provider, availability=Availability.ON_TRIAL)
+        # An urgent message may pass a breaker that refusals have opened, because one bad message
+        # can cause those.
         bypass = urgent and health.is_refusing
         return replace(of_provider, availability=Availability.BREAKER_OPEN, bypass=bypass)
 
@@ -53,6 +57,9 @@ def choose_accounts(
 
     An empty list means that no account applies, so the message uses the site's own providers.
     """
+    # ``counting`` are the tenant's accounts on this channel whose providers admit this kind of
+    # message, including deleted accounts. The ``usable`` ones still exist, at a provider that is
+    # configured for tenants' accounts.
     counting = counting_accounts(accounts, providers, envelope.notification)
     known = {each.name for each in providers if each.has_accounts}
     live = [each for each in counting if not each.deleted_at]
@@ -68,10 +75,12 @@ def choose_accounts(
         if not envelope.was_attempted:
             return same or _unsupported(f"its tenant does not send through {pinned}")
         # Otherwise an earlier attempt may have been sent, and only the same, unchanged account
-        # would recognize the duplicate.
+        # would recognize the duplicate. ``values_at`` is when its settings last changed.
         if same and same[0].values_at <= queued_at:
             return same
         return PermanentFailure(Reason.UNKNOWN_OUTCOME, _CHANGED)
+    # No account is usable. Fail, instead of sending through the site's providers, if the tenant has
+    # an account, or has deleted one since the message was queued.
     if live:
         name = live[0].provider
         return _unsupported(f"its tenant has an account at {name}, which is not configured")

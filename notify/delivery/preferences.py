@@ -43,10 +43,12 @@ def objection(
     off only because the category is not configured, the message fails as invalid.
     """
     name = InternalLabels(message.labels).category or ""
+    # ``optional`` lets the person opt out even if the category is configured as required.
     optional = Conditions.of(message.labels).optional
     choice = effective_choice(category, name, message.channel, person, tenant, optional=optional)
     if choice.enabled:
         return None
+    # ``choice.at`` is the time of the person's own choice, and None if they have made none.
     if category is None and choice.at is None:
         return PermanentFailure(
             Reason.INVALID, unknown_category_text(name), cause=Cause.UNKNOWN_CATEGORY
@@ -58,9 +60,11 @@ def with_tenants_sender(envelope: Envelope, tenant: Tenant) -> Envelope:
     """Gives an email the sender that its tenant has now, or returns the same envelope."""
     message = envelope.notification
     # Keep the email unchanged if a provider may have accepted an earlier attempt, because that
-    # provider recognizes only an identical duplicate.
+    # provider recognizes only an identical duplicate. ``envelope.provider`` is set in that case.
+    # Also keep it if the tenant does not exist, or if no workflow has created it.
     if envelope.provider or not tenant.stored or message.kind is not Kind.MESSAGE:
         return envelope
+    # ``of_tenant`` names the fields that the request has left to the tenant.
     names = {*Conditions.of(message.labels).of_tenant}.intersection(SENDER_FIELDS)
     current = {name: getattr(tenant, name) for name in names}
     if all(getattr(message, name) == value for name, value in current.items()):
@@ -72,6 +76,8 @@ def with_tenants_sender(envelope: Envelope, tenant: Tenant) -> Envelope:
 def has_left(message: Notification, person: Person) -> bool:
     """Whether the message goes to a stored address or device that is no longer the person's."""
     channel, current = message.channel, person.recipients(message.channel)
+    # ``stored`` is empty if the address did not come from the stored person, as when the request
+    # gave it.
     if message.recipient in current or not Conditions.of(message.labels).stored:
         return False
     key = hash_recipient(channel, message.recipient)
@@ -81,6 +87,9 @@ def has_left(message: Notification, person: Person) -> bool:
 def quiet_wait(message: Notification, person: Person, now: datetime) -> QuietWait | None:
     """Returns how long the message has to wait for quiet hours, or None if it need not."""
     conditions = Conditions.of(message.labels)
+    # The label's quiet hours override the person's if the request gave them (``own_quiet``).
+    # Otherwise they are the workflow's default. ``waits`` is false if the message ignores quiet
+    # hours.
     spans = conditions.quiet if conditions.own_quiet else person.quiet or conditions.quiet
     if conditions.waits and spans:
         name = conditions.zone or person.zone

@@ -36,6 +36,8 @@ def submit_finished(
     """
     requests = requests_of(email, services.settings, keeps_from=_keeps_from(key, services.settings))
     check_burst(len(requests), key, per_token=_per_token(email))
+    # Label the other recipients' requests with the first one's id, so that cancelling that id
+    # cancels them all. With an ``id`` from the caller, they have this label already.
     if email.id is None:
         first_id = {FIRST_ID_LABEL: full_id(key, requests[0].id)}
         requests[1:] = (replace(each, labels={**each.labels, **first_id}) for each in requests[1:])
@@ -59,15 +61,21 @@ def accept_finished(
     submissions, per_token = submit_finished(services, key, email, trace), _per_token(email)
     publishing = partial(publish, services, key.name)
     admissions = services.stores.admissions
+    # This sets each submission's ``use``, which says how its id was used before, and its
+    # ``refusal``.
     allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
     first = submissions[0]
+    # Over SMTP, the other recipients' ids cannot be derived from the first, so they are stored
+    # under it. A test key sends and stores nothing.
     if email.id is None and submissions[1:] and not (key.test or first.refusal):
         admissions.record_recipients(
             first.id, first.admission.kept, [each.id for each in submissions[1:]]
         )
     may_be_repeat = first.use is IdUse.CONFLICT and email.id and not key.test
     if may_be_repeat and was_sent_otherwise(first):
+        # ``CLAIMED`` answers it as a repeat of a request that a worker has already handled.
         first.use, submissions = IdUse.CLAIMED, [first]
+    # The results do not need the emails' content.
     for each in submissions:
         each.notification = None
     return submissions, allowance

@@ -89,10 +89,16 @@ class Digests:
         Returns None if the run should now go through the workflow's steps: it is not digested, or
         it is a digest whose items are loaded. The workflow may have been edited meanwhile, so what
         a run has already done takes precedence over the current rules.
+
+        ``evaluation`` holds the inputs and findings of the router's current pass over the run.
+        ``retention`` is the seconds for which Redis keeps the digest's data.
         """
         run, rules = evaluation.run, evaluation.workflow.digests
         if run.kind is Kind.DIGEST:
             return self._close(evaluation, retention)
+        # ``state.digest`` is the stored choice among digest rules that have conditions, and is
+        # ``NO_DIGEST`` if no condition was true. ``state.current`` is set once the run has taken a
+        # step.
         if evaluation.state.digest:
             evaluation.record(*digest_choice(evaluation))
         if run.is_urgent or evaluation.state.current or evaluation.state.digest == NO_DIGEST:
@@ -100,11 +106,13 @@ class Digests:
         if not rules and not joined_a_digest(evaluation.history):
             return None
         membership = self._store.membership(run.id)
+        # A run that is in no digest yet chooses a rule, and joins that rule's digest.
         if membership is None or self._leaves_a_lost_digest(evaluation, membership.digest):
             if not evaluation.may_be_digested or self._predates_the_digest(evaluation):
                 return None
             rule: DigestRule | None = rules[0]
             if rules[0].condition:
+                # While Redis is being restored, the data that a condition tests may be missing.
                 if evaluation.restoring:
                     return Waiting(evaluation.now)
                 rule = choose_digest(evaluation, self._renderer, self._ledger.runs, retention)
@@ -112,7 +120,7 @@ class Digests:
             if rule is None:
                 return None
             membership = self._join(evaluation, rule, retention)
-        if membership is None:
+        if membership is None:  # the join was refused, because the person's data has been erased
             return Skipped(Reason.ERASED, ERASED_TEXT)
         return self._finish_item(evaluation, membership)
 
@@ -189,6 +197,7 @@ class Digests:
         Returns whether it did, in which case the item can join another digest.
         """
         id = evaluation.run.id
+        # ``generation`` counts the sends of one id, so it is above 1 for a resubmitted item.
         record = self._ledger.record(digest.id) if evaluation.envelope.generation > 1 else None
         if not (record and record.is_lost and self._store.withdraw(digest.id, id)):
             return False
@@ -196,7 +205,10 @@ class Digests:
         return True
 
     def _is_abandoned(self, digest: Digest, evaluation: Evaluation) -> bool:
-        """Whether an open digest was cancelled, has ended or has lost its timer."""
+        """Whether an open digest was cancelled, has ended or has lost its timer.
+
+        The timer is the digest's own run, which waits in RabbitMQ until the digest is due.
+        """
         own = selectors(
             digest.id, digest.workflow, digest_labels(evaluation.run.tenant), digest.person
         )
@@ -266,6 +278,7 @@ class Digests:
 
     def _load(self, evaluation: Evaluation, digest: Digest) -> DigestOutcome:
         """Puts the items of a closed digest into the evaluation."""
+        # Publish the parts that an earlier pass has split off.
         for part in filter(None, map(self._store.get, digest.parts)):
             self._publish_once(part, evaluation.envelope)
             moved = ",".join(sorted({id for page in self._store.members(part.id) for id in page}))
@@ -274,6 +287,7 @@ class Digests:
             evaluation.record(
                 HistoryEvent(HistoryKind.NOTE, detail, moved, Cause.SPLIT, part=part.id)
             )
+        # Drop the unwanted items. A generation above 1 means that the digest is being sent again.
         envelope = evaluation.envelope
         replayed_at = envelope.first_queued if envelope.generation > 1 else None
         unwanted = unwanted_items(digest, evaluation.person, self._stores, replayed_at=replayed_at)
@@ -296,6 +310,8 @@ class Digests:
         items = self._store.contents(digest.id, without=left_out)
         if not items:
             return _LOST
+        # ``accepted`` are the template versions against which the items were validated. Split the
+        # digest if no single version fits all items.
         evaluation.accepted = {*evaluation.accepted, *(each.version for each in items)}
         if not has_begun and (others := self._needing_another_version(evaluation, items)):
             self._store.split(digest, others)
@@ -335,6 +351,7 @@ def _leave_out(evaluation: Evaluation, digest: Digest, unwanted: Mapping[str, Re
     earlier = {id for event in events for id in left_out_items(event)}
     new = set(unwanted) - earlier
     if len(earlier | new) >= digest.count:
+        # ``emptied`` says why no item remains.
         evaluation.emptied = main_reason(unwanted)
         return earlier
     evaluation.left_out = {id: unwanted[id] for id in new}

@@ -42,9 +42,12 @@ def too_late(evaluation: Evaluation) -> PermanentFailure | None:
     late = Lateness.from_dict(run.late)
     if (due := instant_in(run.local_time, evaluation.zone)) >= late.before:
         return None
+    # ``excused`` is an optional second cutoff, no later than ``before``. People whose time came
+    # before it are left out on purpose, and do not count as missed.
     if late.excused and due < late.excused:
         detail = "it replaces a cancelled occurrence only for people whose time was still ahead"
         return Skipped(Reason.EXCLUDED, detail)
+    # The scheduler sets this after a restore from a backup, which may lack the record of a send.
     if late.is_unknown:
         detail = "its time has passed, and it may have been sent before the stores were restored"
         return PermanentFailure(Reason.UNKNOWN_OUTCOME, detail)
@@ -52,5 +55,6 @@ def too_late(evaluation: Evaluation) -> PermanentFailure | None:
 
 
 def _has_begun(evaluation: Evaluation) -> bool:
+    """Whether the run has begun to send, or has been considered for a digest (a combined send)."""
     state = evaluation.state
     return bool(state.always or state.steps or state.digest or joined_a_digest(evaluation.history))

@@ -60,6 +60,11 @@ class MessageBuilder:
 
     Methods raise ``InvalidNotification``, and ``ConfigError`` if a channel's file is invalid. They
     use no server, so any thread can call them.
+
+    ``evaluation`` has the run, its person and its tenant. ``step`` is the step as stored in Redis.
+    Its ``messages`` give the channel and recipient for each message's id. If a later step can take
+    over, the run waits until ``ends_at`` for the state ``until``, such as "delivered". With
+    ``expires``, unsent messages expire at that time.
     """
 
     def __init__(self, evaluation: Evaluation, step: FixedStep, settings: Settings) -> None:
@@ -69,6 +74,7 @@ class MessageBuilder:
         self._person = person_key(evaluation.run.recipient)
         category = evaluation.category
         self._is_optional = category is None or not category.required
+        # The link to the person's preferences names the category only if they may opt out of it.
         name = evaluation.workflow.category if self._is_optional else None
         self._url = settings.links.preferences_url(self._person, name, evaluation.run.tenant)
 
@@ -110,6 +116,8 @@ class MessageBuilder:
             return rendered
 
         try:
+            # Show as many items as fit. If even one is too large, shorten a push message's text, or
+            # else show a digest without its items.
             return largest_fitting(1, count, showing)
         except InvalidNotification as error:
             if not error.too_large:
@@ -206,6 +214,8 @@ class MessageBuilder:
             labels[TENANT_LABEL] = run.tenant
         if self._step.until:
             labels[UNTIL_LABEL] = self._step.until
+        # Both labels keep the content from being stored after the send. ``as_secret`` also hides a
+        # failed message's content in the console.
         if self._evaluation.template.secret:
             return as_secret(labels)
         return as_formerly_urgent(labels) if self._evaluation.has_secret_item else labels
@@ -214,8 +224,14 @@ class MessageBuilder:
         """Returns what the message's worker must check again just before it sends."""
         evaluation, step = self._evaluation, self._step
         run, person = evaluation.run, evaluation.person
+        # ``run.to`` has the details with which the request overrides the stored person. Any other
+        # address must still be the person's at the send, unless the recipient is simply their id.
         is_stored = channel not in run.to and CHANNEL_SPECS[channel].recipient is not PERSON_ID
         channels = dict.fromkeys(each[0] for each in step.messages.values())
+        # ``optional`` lets the person opt out even of a required category. ``with_step`` says that
+        # the message expires with its step, and ``unless`` what would make it unnecessary.
+        # ``ALWAYS`` is the step number of the messages that a workflow sends in addition to its
+        # steps.
         conditions = Conditions(
             stored=tuple(channels) if is_stored else (),
             optional=evaluation.is_demoted,
@@ -225,6 +241,7 @@ class MessageBuilder:
             run_expiry=int(run.expires_at.timestamp()) if step.expires and run.expires_at else None,
             unless=() if step.number == ALWAYS else self._awaited_earlier(),
         )
+        # ``ALWAYS`` messages and urgent ones ignore quiet hours. All others wait until those end.
         if step.number == ALWAYS or run.is_urgent:
             return conditions
         return replace(

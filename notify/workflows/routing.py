@@ -56,6 +56,10 @@ class Situation:
     ``reach`` has every channel of the workflow. ``messages`` has the status of the current step's
     messages; one that is missing is still in its queue. ``quiet`` has the person's quiet hours, and
     is empty for an urgent run.
+
+    ``state`` is the run's stored progress: the ``steps`` that it has taken, of which the last is
+    ``current``, the pseudo-step with its ``always`` messages, the providers' delivery ``receipts``,
+    and whether its inbox item was ``read``.
     """
 
     workflow: Workflow
@@ -99,7 +103,12 @@ class Ask:
 
 
 class RoutingDecision(NamedTuple):
-    """What the run does next, and the events to add to its history."""
+    """What the run does next, and the events to add to its history.
+
+    ``Routed`` ends the run without an error, and ``PermanentFailure`` ends it as failed or, if it
+    is a ``Skipped``, as skipped. ``Waiting`` has the time until which the run waits, and optionally
+    the seconds within which it is to look at its messages again.
+    """
 
     action: Send | Ask | Waiting | Routed | PermanentFailure
     events: Sequence[HistoryEvent] = ()
@@ -113,6 +122,7 @@ def route(situation: Situation) -> RoutingDecision:
     step = situation.state.current
     if step is None:
         return _next_step(situation, [])
+    # A step that waits for nothing is the run's last.
     if step.until is None or step.ends_at is None:
         return RoutingDecision(Routed())
     ids = ",".join(step.messages or _inbox_ids(situation.state))
@@ -126,8 +136,11 @@ def route(situation: Situation) -> RoutingDecision:
         return RoutingDecision(Routed(), [_CAPPED])
 
     now = situation.now.timestamp()
+    # Nothing has reached the person yet. Either keep waiting, or find the cause for a fallback.
     pending = any(each in _PENDING for each in states)
     end = step.ends_at + (CLOCK_TOLERANCE if pending and step.expires else 0.0)
+    # The seconds until the next look at the messages, which grow with the step's age. A step that
+    # waits for a read does not depend on their states.
     watching = math.inf if step.until == "read" else now - step.started_at
     # The person may still read the inbox item, whatever has become of the other messages.
     failed = step.until != "read" and all(each in (*_FAILED, State.UNDELIVERED) for each in states)
@@ -216,10 +229,13 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecis
     """
     steps, reach, now = situation.workflow.steps, situation.reach, situation.now
     is_expired = situation.expires_at is not None and now >= situation.expires_at
+    # ``left`` has each step's untried channels, and ``usable`` the indexes of the steps that have a
+    # recipient on one of those. Conditions up to the first usable step must be evaluated first.
     left = [untried(step.send, situation.state) for step in steps]
     usable = [n for n, channels in enumerate(left) if any(reach[c].recipients for c in channels)]
     if situation.undecided and (ask := _first_question(situation, left, usable[:1])):
         return RoutingDecision(ask)
+    # Record the unusable channels up to that step, and deal with the steps that wait for a read.
     for number, step in enumerate(steps[: usable[0] + 1 if usable else None]):
         channels = left[number]
         awaits_read = step.until == "read" and reach[step.send[0]].obstacle is not Cause.CONDITION
@@ -230,6 +246,8 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecis
         is_passed = bool(channels and usable) and number < usable[0]
         if is_passed and awaits_read and _inbox_ids(situation.state) and not is_expired:
             return RoutingDecision(Send(number=number, expires=True), events)
+    # The step is taken unless the run has expired, has no usable step, cannot evaluate the step's
+    # condition, or is in quiet hours.
     if is_expired:
         if _is_sent_or_reported(situation):
             return RoutingDecision(Routed(), [*events, _EXPIRED])
@@ -243,6 +261,8 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecis
     if period := quiet_period(situation.quiet, situation.zone, now):
         until = min(period[1], situation.expires_at or period[1])
         return RoutingDecision(Waiting(until), [*events, deferral(period[1], situation.zone, now)])
+    # The step's messages expire with it only if a fallback exists, so the conditions up to the next
+    # usable step are needed too.
     if situation.undecided and (ask := _first_question(situation, left, usable[1:2])):
         return RoutingDecision(ask)
     has_fallback = len(usable) > 1 and usable[1] not in errors
@@ -284,6 +304,8 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     if _is_sent_or_reported(situation):
         return Routed()
     workflow, reach, state = situation.workflow, situation.reach, situation.state
+    # Judge the run as if the workflow lacked the channels that a false condition or the request has
+    # excluded. Of the others, ``blocked`` are those without a recipient.
     excluded = {c: each for c, each in reach.items() if each.obstacle in EXCLUDING_CAUSES}
     of_steps = [c for step in workflow.steps for c in step.send if c not in excluded]
     channels = of_steps or [c for c in workflow.always if c not in excluded]
@@ -295,6 +317,9 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
         # runs combined), whose items have each sent that message already.
         if not channels or len(blocked) < len(channels):
             return Skipped(Reason.EXCLUDED, _describe(excluded))
+    # The first of these obstacles decides the ending: an invalid message, an opt-out, the
+    # allowlist, and a suppressed (blocked) address. An opt-out or the allowlist does not make the
+    # run skipped if it has sent ``always`` messages.
     obstacles = {each.obstacle: each.why for each in reversed(blocked.values())}
     detail = _describe(blocked)
     if Cause.INVALID in obstacles:

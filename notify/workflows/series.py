@@ -48,6 +48,8 @@ def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) 
     latest = min(given_up, run.expires_at or given_up) - _LAST_CHANCE
     if now >= latest or (plan := stores.sequences.get(labels.sequence)) is None:
         return None
+    # A step to a topic is a broadcast, with a run for each subscriber whose ``origin`` is the
+    # step's id. The earlier steps come latest first, and the latest that sends anything decides.
     for step in plan.steps_ahead_of(labels.origin or run.id):
         has_begun = _has_begun(plan, step, evaluation, stores, for_always=for_always)
         if has_begun:
@@ -57,6 +59,8 @@ def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) 
             event = HistoryEvent(HistoryKind.DEFERRED, detail, step.name, Cause.EARLIER_STEP)
             evaluation.record(event)
             waited = (now - _first_recorded(event, evaluation)).total_seconds()
+            # Wait until ``latest`` at most, and check again after a quarter of the time waited so
+            # far.
             return Waiting(latest, min(waited / 4, _LONGEST_PAUSE))
     return None
 
@@ -71,14 +75,18 @@ def _has_begun(
 ) -> bool | None:
     """Whether a step's first messages were attempted. None if it is not going to send any."""
     ledger, id = stores.ledger, plan.step_id(step)
+    # ``own`` is the id of the step's run for this person. The ledger is Redis's state of each id.
     own = run_id(id, evaluation.person.key) if step.topic else id
     # A queued id has a note in Redis, which a worker replaces with a ledger entry when it takes the
     # notification. Read the note first, or both could be missed.
     is_noted, records = ledger.has_note(id), ledger.records({id, own})
+    # If no worker has taken the run, it is still to come only if the step is queued, or is a
+    # broadcast that has not finished.
     if (record := records.get(own)) is None:
         return False if (_is_unfinished(records[id]) if id in records else is_noted) else None
     if not _is_unfinished(record):
         return _were_attempted(ledger.run_messages(own), record.changed_at, evaluation.now, stores)
+    # The run is under way, so look at the first messages that it has stored.
     stores.redis.execute(read := stores.runs.get_command(own))
     state = read.reply
     first = (state.always if for_always else None) or next(iter(state.steps), None)
@@ -114,6 +122,7 @@ def _were_attempted(
 
 
 def _was_attempted(message: LedgerEntry) -> bool:
+    # An entry whose outcome is ``EVENT`` is only a remark in the history, and not an attempt.
     return not _is_unfinished(message) or any(e.get("outcome") != EVENT for e in message.attempts)
 
 

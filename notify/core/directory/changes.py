@@ -164,18 +164,24 @@ def fold(changes: Iterable[Change]) -> dict[str, str]:
 
 def apply_change(fields: dict[str, str], change: Change) -> dict[str, str]:
     """Returns a subject's fields after one change."""
+    # A person's new SMS number removes a WhatsApp number that was the same phone. A change that was
+    # made while Redis lacked the earlier numbers has this marker, so that it is decided here.
     if WHATSAPP_IF_LEFT in change.unset and leaves_whatsapp(fields, change.set.get("sms")):
         change = replace(change, unset=(*change.unset, "whatsapp"))
     if change.subject.startswith(PEOPLE) and change.mode is ChangeMode.CHANGE:
+        # Remember a removed SMS number for as long as it is still the WhatsApp number.
         return with_former_sms(fields, _apply(fields, change))
     if not change.subject.startswith(SUPPRESSIONS):
         return _apply(fields, change)
+    # A suppression has a field for each of its causes, and summary fields such as ``reason``.
+    # Adding or lifting a cause therefore also updates the summary.
     channel = change.subject.split(":")[1]
     if change.mode is ChangeMode.SUPPRESS and _names_causes(change.set):
         return with_causes(channel, fields, change.set)
     if change.mode is ChangeMode.CHANGE and _names_causes(change.unset):
         return without_causes(channel, fields, change.unset)
     if change.mode is ChangeMode.FORGET and change.keep:
+        # An erasure keeps the causes, without any address or number that their reasons quote.
         kept = _apply(fields, replace(change, keep=(*change.keep, CAUSE_PREFIX)))
         fields = with_impersonal_reasons(channel, kept)
     else:
@@ -196,6 +202,8 @@ def _apply(fields: dict[str, str], change: Change) -> dict[str, str]:
         case ChangeMode.FORGET:
             return {name: v for name, v in fields.items() if name.startswith(change.keep)} | new
         case ChangeMode.SUPPRESS:  # as 0.7 and earlier releases have carried it out
+            # A suppression with a ``scope`` stops only some messages, so one without replaces it.
+            # Otherwise only ``locked``, the time of the latest opt-out, is updated.
             if not fields or ("scope" in fields and "scope" not in new):
                 return new
             return fields | {name: new[name] for name in ("locked",) if name in new}

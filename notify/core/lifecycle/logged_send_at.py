@@ -22,8 +22,8 @@ from notify.core.outcomes import Reason
 from notify.core.time.times import instant, micros, read_time
 
 SEND_ATS: Final = f"{SCHEDULE_STOPS}send-at:"
-"""The prefix of the summaries' subjects. It begins with ``SCHEDULE_STOPS``, so that they too expire
-at their ``kept_until``.
+"""The prefix of the summaries' subjects. It begins with ``SCHEDULE_STOPS``, the prefix under which
+the log records that a schedule was removed or paused, so that they too expire at ``kept_until``.
 """
 OF_REQUEST: Final = "request_"
 """The prefix of the fields that identify the original request. They survive an edit."""
@@ -44,6 +44,8 @@ class LoggedSendAt:
 
     ``selectors`` are hashes of the terms by which it can be cancelled. ``labels`` has only the
     labels that Notify has set. ``recipient_key`` is the hash of the recipient.
+
+    ``kept_until`` is when the summary expires, in epoch seconds.
     """
 
     id: str
@@ -114,8 +116,12 @@ class LoggedSendAt:
         """Returns where the log would show that this notification was removed or its person erased.
 
         The result maps each such subject to the field that would have the time of that event.
+        ``subject`` is the summary's own subject.
         """
         stops = {SCHEDULE_STOPS + subject.removeprefix(SEND_ATS): "removed"}
+        # ``about`` is the hash of the person whom a message to somebody else concerns. A hash may
+        # be that of an address or of a person's id, and the log files their erasures under
+        # ``ERASURE_MARKS`` and ``PEOPLE`` respectively.
         keys = filter(None, (self.recipient_key, InternalLabels(self.labels).about))
         return stops | {family + key: ERASED for key in keys for family in (ERASURE_MARKS, PEOPLE)}
 

@@ -40,7 +40,9 @@ class SequenceRequest:
 
     A field that ``SendRequest`` also has means the same here, and applies to every step.
 
-    ``to``, ``language`` and ``recipient_name`` apply only to the steps for ``person``.
+    ``to`` overrides the person's stored details, such as addresses. ``to``, ``language`` and
+    ``recipient_name`` apply only to the steps for ``person``. With ``variables_as_text``, the
+    variables are all text, as from CSV, and are parsed into their declared types.
     """
 
     id: str = field(default_factory=new_id)
@@ -86,6 +88,7 @@ def normalize(request: SequenceRequest, key: ApiKey | None, settings: Settings) 
     id = checked_id(key, request.id) if key else request.id
     if not ID_PATTERN.fullmatch(id):
         raise InvalidNotification("id", f"must be letters, digits, '_', ':' or '-'; {ID_REMEDY}")
+    # The steps' ids begin with this text, so it must not be a prefix that Notify reserves.
     check_id(f"{id}:")
     if len(request.labels) > MAX_SEQUENCE_LABELS:
         raise InvalidNotification("labels", f"must be at most {MAX_SEQUENCE_LABELS} for a sequence")

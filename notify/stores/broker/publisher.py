@@ -149,6 +149,7 @@ class Publisher:
         self._count(exchange, message, None)
 
     def _explain(self, exchange: str, message: Message, deadline: float) -> QueueFull:
+        """Returns the error for a refused message: its queue is either full or down."""
         return self._refusals.explain(self._broker, exchange, message, deadline)
 
     def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
@@ -179,6 +180,9 @@ class Publisher:
             raise
         except QueueFull:
             self._avoid(shared.connection.url)
+            # RabbitMQ keeps refusing a queue's messages on a channel that was opened while the
+            # queue had no leader. A connection is ``doubtful`` once it is old enough for that to be
+            # the cause.
             if not shared.connection.doubtful:
                 raise
             # Try once more on a new connection, whose answer is final.
@@ -279,6 +283,7 @@ class Publisher:
             connection.run(0)
             if connection.lost is not None or time.monotonic() - since >= _MAX_IDLE:
                 connection.abort()
+            # Old connections are replaced, so that a changed address of the server is followed.
             elif has_expired(connection.opened):
                 connection.close()
             else:
@@ -464,6 +469,10 @@ class _Window:
 
     Messages that arrive in quick succession are written as a batch, which halves their cost. If the
     source is slow to yield the next message, a background thread flushes the partial batch.
+
+    ``acquire`` returns a connection by a deadline, ``avoid`` makes the next connection try a node
+    last, and ``explain`` returns the error for a refused message. ``size`` and ``timeout`` are the
+    ``window`` and ``timeout`` of ``publish_many``.
     """
 
     def __init__(
@@ -486,6 +495,7 @@ class _Window:
         # Messages whose refusal may be the connection's fault (see ``Connection.doubtful``). When
         # no others are unconfirmed, they are published on a new connection, whose answer is final.
         self._to_repeat: list[Outgoing] = []
+        # The tokens (correlation ids) of the messages that are repeated, which happens only once.
         self._refused: set[str] = set()
         # Guards all state. The calling thread holds it except while it fetches the next item or
         # yields results.
@@ -594,6 +604,7 @@ class _Window:
         return results
 
     def _collect(self, connection: Connection) -> list[PublishResult]:
+        """Turns RabbitMQ's answers into results, except for the messages to publish again."""
         results = []
         answers, connection.answers = connection.answers, []
         for item, error in answers:

@@ -31,6 +31,9 @@ from notify.stores.directory.addresses import INDEX_FUNCTIONS
 from notify.stores.directory.changes import CHANGE_FUNCTIONS
 from notify.stores.redis.connection import Script
 
+# The start of every script. Of the included functions, ``change`` sets and deletes a hash's fields,
+# and ``forget`` deletes all but the given ones, together with their history. Both log the write.
+# ``index_address`` updates the index that finds a person by an address.
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + INDEX_FUNCTIONS
@@ -90,6 +93,16 @@ end
 # Returns three flags: whether the person has changed, whether the update asks to end a stored
 # opt-out, and whether a new SMS number removes the WhatsApp number. The reply is empty if the
 # person would have too many properties.
+#
+# Fields: a new SMS number removes a WhatsApp number that was the same phone. While Redis is being
+# restored (``lost`` is set in ``PREFIX:consent``), the earlier numbers may be missing. The script
+# then logs the marker ``WHATSAPP_IF_LEFT``, which leaves that decision to the restore.
+#
+# Preferences: each is a field's name and a choice ("1", "0", or "" to remove it). The channel "*"
+# stands for the whole category. ``RECIPIENT`` begins the author of a person's own choice.
+#
+# Preferences and devices that are imported from an export also have their original time
+# (``known_at``), and preferences their author (``known_by``). They never replace anything newer.
 UPDATE: Final = Script(
     _PRELUDE
     + _REPLAN_SCHEDULES

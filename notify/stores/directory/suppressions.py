@@ -216,6 +216,8 @@ class _Inherited(NamedTuple):
     counts: Callable[[SuppressionCause], bool]
 
 
+# Release 0.7 and earlier sent WhatsApp messages through the channel sms, and did not store on which
+# of the two a STOP arrived. The STOPs that they have stored therefore also apply to WhatsApp.
 _EARLIER_STOPS: Final = {
     channel: _Inherited(other, lambda cause: cause.is_earlier_stop)
     for channel, other in stop_replies.EARLIER_STOPS_OF.items()
@@ -236,6 +238,11 @@ class SuppressionList:
     is "all", every suppression of an email address is read as stopping everything. ``channels``
     returns the channels' current settings, whose providers determine which messages a STOP applies
     to (see ``stop_replies``). ``route`` selects the providers that may send a notification.
+
+    ``endpoints`` says when a failing webhook endpoint is disabled, and who is told. ``prefix``
+    begins every Redis key, and ``replicas`` is the number of Redis replicas that must confirm a
+    change. To make a change, a method gives ``editor`` a function ``decide``, which edits the
+    current suppression, and is called again if that has changed before the write.
     """
 
     def __init__(
@@ -407,6 +414,8 @@ class SuppressionList:
             return True
         if not (stops := [each for each in suppression.causes if each.kind is CauseKind.STOP]):
             return False
+        # A STOP also blocks the messages that its scope would spare, if they may be sent by the
+        # provider that received it, or by one with the same purpose.
         senders = self._route(self._providers(notification.channel), notification)
         return stop_replies.covers_own_message(stops, senders)
 
@@ -450,12 +459,16 @@ class SuppressionList:
         failure.
         """
         channel, recipient, settings = notification.channel, notification.recipient, self._endpoints
+        # A disabled endpoint is reported if operators have a channel for that, or if it is a
+        # tenant's endpoint, whose notifications have the kind ``DELIVERY``.
         is_reported = settings.report_channel is not None or notification.kind is Kind.DELIVERY
         unreported = channel == _WEBHOOK and is_reported
         if failure.suppress:
             comment = "".join(filter(str.isprintable, failure.detail))[:64]
             tenant = self._account_owner(notification, provider)
             notes = _CauseDetails(str(failure.reason), provider[:32], comment, tenant=tenant)
+            # A push provider may say since when a device's token is invalid. A device that was
+            # registered again after that time is not suppressed.
             gone_since = None if failure.gone_since_ms is None else failure.gone_since_ms * 1000
             return self._add(channel, recipient, notes, unreported, gone_since)
         if channel != _WEBHOOK or failure.reason in _OUR_FAULTS:
@@ -518,6 +531,9 @@ class SuppressionList:
         comment = "".join(filter(str.isprintable, receipt.detail or receipt.code))[:64]
         tenant = self._account_owner(record, receipt.provider)
         notes = _CauseDetails(str(reason)[:32], receipt.provider[:32], comment, tenant=tenant)
+        # Two expiring Redis keys (marks) are read with the suppression. ``done`` is set once this
+        # kind of receipt has been applied. ``started`` has the time at which the recipient last
+        # opted back in, which overrides an older opt-out.
         done = f"{self._prefix}:receipt:{name}:{record.created_at.timestamp()}:{receipt.state}"
         if receipt.unsubscribe and channel == _EMAIL:
             done, notes = f"{done}:unsubscribe", notes._replace(scope="optional")

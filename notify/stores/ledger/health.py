@@ -65,6 +65,9 @@ class LedgerHealth:
 
     With a cluster, the server's statistics are those of the main Redis (``redis.url``), and the
     ledger's statistics cover the ``shards`` that answer.
+
+    ``report`` says whether any process has noticed a loss (``is_noticed``), and up to which loss an
+    operator has reviewed them with ``notify recover`` (``reviewed_until``).
     """
 
     intact_since: datetime | None
@@ -113,6 +116,7 @@ def read_health(partitions: Partitions, replicas: int | None, report: LossReport
     if not partitions.cluster:
         whole = _server_health(partitions, home, [_partition_health(partitions, home)])
         return replace(whole, report=report)
+    # With a cluster, the main Redis has no partition, and reports only since when it is intact.
     since = partitions.run(home, scripts.READ_HOME, [home.marker])
     markers, shards = {home.prefix: PartitionHealth(intact_since=_instant(since))}, []
     for name, own in partitions.by_shard().items():
@@ -183,6 +187,8 @@ def check_servers(partitions: Partitions, needs: ServerNeeds) -> list[str]:
             return problems
         replication = partitions.replication(server)
         wanted, have = replication.awaited(), replication.connected()
+        # Without an append-only file, only the replicas make a write durable. If their absence is
+        # the only problem, the server counts as unavailable, and not as misconfigured.
         if have < wanted and not (needs.file or problems):
             raise LedgerUnavailable(_too_few(have, wanted), server="Redis", not_durable=True)
         return [_too_few(have, wanted), *problems] if have < wanted else problems

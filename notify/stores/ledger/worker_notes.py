@@ -45,6 +45,7 @@ class WorkerNotes:
         self._partitions = partitions
         self._settings: RedisSettings | None = None
         self._id = secrets.token_hex(8)
+        # The partitions in which this worker's note is known to survive a restart or a failover.
         self._durable: set[Partition] = set()
         self._valid_until: dict[Partition, float] = {}
 
@@ -94,6 +95,7 @@ class WorkerNotes:
             # Only an explicit redis.replicas guarantees that a replica has each claim. By default,
             # claims stop waiting for a replica that has dropped out.
             is_confirmed = bool(self._settings.replicas)
+            # A note that had to be created anew is not durable yet.
             self._durable.difference_update(self._write(own, policy, is_confirmed))
             # A server that never calls fsync could not confirm the notes, and must still be used.
             can_confirm = policy != "no" or self._settings.durability != "disk"
@@ -121,6 +123,9 @@ class WorkerNotes:
         """
         commands: dict[Partition, Command[int]] = {}
         for each in own:
+            # Each partition counts its claims and outcomes. ``sightings`` are the counts that this
+            # process has seen, with their ages. If a restarted Redis has a lower count, it has lost
+            # writes.
             seen = [part for pair in each.sightings() for part in pair]
             arguments = self._id, policy, int(is_confirmed), *seen
             commands[each] = each.own(

@@ -32,7 +32,15 @@ LAPSE: Final = 86_400_000_000
 # Needs ``scripts._PRELUDE``. The scripts call ``add_results`` to merge a process's report,
 # ``read_results`` to read the lines, and ``clear_streaks`` to delete failures. Times are
 # microseconds. A result's ``source`` is the first letter of its key: "a" for an attempt, or "r" for
-# a receipt.
+# a receipt. The second letter is its scope: "r" for a route (a sender and a destination), "s" for a
+# sender, or "*" for the whole provider. So "a*" is the key of the provider's latest successful
+# attempt, on any route.
+#
+# A result's ``at`` is when its message was sent, and ``seen`` when Notify learned of the result.
+# ``follows`` says whether a failure still counts despite a success: it was both sent and seen after
+# the success, or was sent more than ``LONGEST_LAG`` after it. The ``MOST_`` constants limit the
+# stored lines. The prelude supplies ``now``, ``HOUR``, ``in_future``, and ``keep``, which sets a
+# key's expiry.
 STREAK_FUNCTIONS: Final = (
     f"""
 local LAPSE, LONGEST_LAG, MOST_SUCCESSES = {LAPSE}, {LONGEST_LAG}, {MOST_SUCCESSES}

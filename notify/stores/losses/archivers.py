@@ -62,6 +62,7 @@ return 1
 
 def identity_of(meta: Mapping[str, int]) -> int:
     """Returns an archive's identity from the rows of its table ``meta``, or 0 if it is new."""
+    # Archives of release 0.5 or earlier have data but no identity, and all get the same one.
     return meta.get(IDENTITY, EARLIER_ARCHIVE if has_history(meta) else 0)
 
 
@@ -124,9 +125,12 @@ class ArchiverRoll:
 
         ``meta`` are the rows of the archive's table of that name.
         """
+        # This row has the identity of the archive to which this one has yielded.
         if not (other := meta.get(WAITED_FOR)):
             return False
         is_named = identity_of(meta) == self.identity
+        # No recovery is needed if Redis names this archive's identity as the active one. If the
+        # rival was a copy with the same identity, Redis must name this location too.
         return not (is_named and (other != self.identity or location == self.location))
 
 

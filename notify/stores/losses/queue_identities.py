@@ -45,7 +45,12 @@ def read_identities(api: Management) -> IdentitiesByQueue:
 
 
 def replaced_queues(identities: IdentitiesByQueue, losses: QueueLossNotes) -> dict[str, datetime]:
-    """Returns the creation time of each queue that has replaced one which Redis knows."""
+    """Returns the creation time of each queue that has replaced one which Redis knows.
+
+    ``losses`` is Redis's record of the queues: which were declared, their identities, and which
+    were lost. A declared queue also counts as replaced if it has an identity and Redis has none for
+    it.
+    """
     declared, known = losses.declared(), losses.identities()
     return {
         queue: instant(min(own))

@@ -42,6 +42,8 @@ _FOLLOWED: Final = "results_followed"
 _UNFILLED: Final = "results_unfilled"
 _PAGE: Final = 5000
 _PREVIEWED: Final = 200
+# A record's ``seq`` is its row number, and ``change`` the number of its latest change. An id that
+# is sent again gets another record, and ``latest`` marks the newest.
 _RECORDS: Final = NOTIFICATIONS.c
 _MOVE: Final = update(META).where(
     META.c.name == bindparam("cursor"), META.c.value == bindparam("old")
@@ -65,8 +67,9 @@ def update_results(archive: Database, keep_sent: float) -> bool:
     pending = read_pending(archive)
     meta = pending.meta
     followed, unfilled, counter = meta.get(_FOLLOWED, 0), meta.get(_UNFILLED, 0), meta[LAST_RECORD]
-    # A digest's changes affect the runs that it has collected, which are found only through their
-    # links to it. So wait until the upgrade has written all links.
+    # A digest (several runs sent as one) affects the results of the runs that it has collected,
+    # which are found only through their links to it. Runs that release 0.4 or earlier has stored
+    # lack those links, so wait until all have been added.
     if not has_unjudged(meta) or pending.has_unlinked_items:
         return False
     if followed < counter and _follow(archive, followed, counter, _kept_since(keep_sent)):
@@ -136,6 +139,7 @@ def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -
         last = _end_of_page(connection, after, counter)
         judged = judge_changes(connection, after, last, kept_since)
     with archive.writing() as connection:
+        # The very first page also creates the cursor's row, which needs the lock too.
         if judged or not after:
             lock_records(connection)
         if not after and _FOLLOWED not in _read_cursors(connection):
@@ -192,6 +196,9 @@ def _store(
     if not differing:
         return []
     query = select(_RECORDS.seq, _RECORDS.change, _RECORDS.latest, _RECORDS.result)
+    # ``news`` are the records with a new result, which get a new change number. The ``silent`` ones
+    # are updated without one, as when only the result's cause differs, or in the backfill of old
+    # runs.
     silent: list[dict[str, Any]] = []
     news: list[dict[str, Any]] = []
     rows = connection.execute(query.where(among(connection, _RECORDS.seq, differing))).all()

@@ -43,16 +43,22 @@ def compact_page(
         age = now - max(record.changed_at, record.sent_at or record.changed_at)
         return abs(age.total_seconds()) >= after
 
+    # The cursor, which Redis stores, is the position after the last record that was handled.
     wanted = RecordFilter(changed_after=compaction.cursor() or "0", limit=_PAGE)
     try:
         page = records.find(wanted)
     except InvalidInput:  # the archive was replaced, or restored from a backup
         compaction.record_cursor("0")
         return True
+    # If only the first records are due, read just those again, so that the page's cursor ends at
+    # the last of them.
     if 0 < (due := len([*takewhile(is_due, page.records)])) < len(page.records):
         page = records.find(replace(wanted, limit=due))
     if not page.records or not page.next or not all(map(is_due, page.records)):
         return False
+    # Compact only finished notifications: those that were sent, and those that were closed without
+    # a send or a dead letter. ``until`` is when the archive drops the record, and ``generation``
+    # says which send under this id the archive has.
     compaction.compact(
         [
             Archived(id=e.id, generation=e.generation, until=e.changed_at + timedelta(seconds=kept))
@@ -73,6 +79,7 @@ def compaction_jobs(stores: Stores, stop: threading.Event) -> dict[str, Job]:
     sweeper = Sweeper(compaction.sweep, _SWEEP_EVERY)
 
     def sweep() -> bool:
+        # A true result makes ``repeating`` call this again at once.
         return sweeper.step() and not stop.wait(_SWEEP_PAUSE)
 
     jobs = {"expired tombstones": repeating(sweep, _CHECK_EVERY, stop)}

@@ -28,6 +28,7 @@ log = logging.getLogger(__name__)
 
 
 def has_unchecked_letters(poll: Poll) -> bool:
+    """Whether the archive has letters, and its last one is not the last that was checked."""
     return poll.archive.last_letter not in (0, poll.checked_letter)
 
 
@@ -46,9 +47,14 @@ class LateLetters:
     def step(self) -> bool:
         """Checks a page of letters, and returns whether it had any. Raises ``Unavailable``."""
         stores = self._stores
+        # A head has a letter's number (``seq``), and the hashes of everybody whom it concerns.
+        # ``keys`` are addresses: the recipient's (``key``), and an email's cc and bcc. ``person``
+        # is the person to whom a workflow sent it, ``listed`` are the people whom a broadcast
+        # lists, and ``about`` is explained at ``_check_step``.
         heads = self._archive.heads(stores.erasures.checked())
         if not heads or not redis_has_all_erasures(stores):
             return False
+        # Addresses and people are erased separately, so read the times of both.
         marks = stores.erasures.times({key for each in heads for key in each.keys})
         people = stores.people.get_many(
             {key for each in heads for key in (each.person, each.about) if key}
@@ -93,8 +99,15 @@ class LateLetters:
         person: Person | None,
         marks: Mapping[str, datetime],
     ) -> None:
+        """Erases a letter whose person or recipient was erased after the letter was created.
+
+        If only cc or bcc addresses were erased, just those are removed from it. ``marks`` has the
+        time of each address's erasure, by its hash.
+        """
         created_at = letter.created_at
         erased = [key for key in head.keys if key in marks and created_at <= marks[key]]
+        # If the address is stored for the letter's person, its erasure is ignored, because that may
+        # have concerned a former owner of the address.
         stored = person and person.has(letter.channel or "", letter.recipient or "")
         if (person and person.erased_since(created_at)) or (head.key in erased and not stored):
             if letter.id is not None:

@@ -56,6 +56,7 @@ class SecondTryRelay:
         self._metrics = metrics
         self._publisher = publisher
         self._needless: deque[str] = deque(maxlen=_MOST_NEEDLESS)
+        # The id after which ``tidy`` reads its next page of records.
         self._after = ""
 
     def follow(self, record: NotificationRecord, generations: Sequence[NotificationRecord]) -> None:
@@ -66,13 +67,17 @@ class SecondTryRelay:
         """
         first, id = generations[0], record.id
         if is_second_try(record, first):
+            # The receipt is for the second try, which counts if it arrived and the first did not.
             if record.state is State.DELIVERED and first.state is State.UNDELIVERED:
                 self._count(first, "delivered")
         elif record.generation != FIRST or first.second_try_until is None:
+            # The receipt is for a later send, or no second try is possible for this message.
             return
         elif is_stopped_by(self._stores.records.receipts([id]).get(id, ())):
+            # A receipt says that the first try has arrived after all, or is not wanted.
             self._stop(first)
         elif awaits_second_try(generations[-1]) and (second := self._ledger.second_tries.get(id)):
+            # The first try is undelivered, and its copy still exists, so publish the copy.
             # The time spent with the first provider must not use up the time allowed for retries.
             now = site_now()
             waited = max(0, int((now - second.first_queued).total_seconds()))
@@ -100,6 +105,9 @@ class SecondTryRelay:
 
         The list need not survive a restart, because a copy expires within minutes anyway.
         """
+        # A copy is unnecessary if the recipient has blocked the message or opted out
+        # (``unwanted``), or if the whole message was delivered, not just one ``part`` of a long
+        # SMS.
         self._needless.extend(
             each.id
             for each in receipts
@@ -120,17 +128,22 @@ class SecondTryRelay:
             self._ledger.second_tries.drop(*needless)
         page = self._stores.records.awaiting_second_tries(self._after, _PAGE)
         self._after = page[-1].id if len(page) == _PAGE else ""
+        # Take one partition of Redis's data at a time, so that a shard that is down does not hold
+        # up the others.
         for records in self._ledger.partitions.group(page, lambda each: each.id).values():
             with suppress(ShardUnavailable):
                 self._end_waits(records)
 
     def _end_waits(self, records: Sequence[NotificationRecord]) -> None:
+        """Finalizes the records that have neither a copy in Redis nor a second try under way."""
         # Check the copies before the generations: a worker that takes up a second try deletes the
         # copy and begins the next generation in one step, so the opposite order could miss both.
         ids = {each.id for each in records}
         ids -= self._ledger.second_tries.existing(ids)
         ids -= {id for id, each in self._ledger.records(ids).items() if each.generation != FIRST}
         if ended := [replace(each, second_try_until=None) for each in records if each.id in ids]:
+            # A workflow's run may be waiting for the message's final receipt, to decide on its next
+            # step. Tell it that the message was not delivered (False).
             marks = [(run, each.id, False) for each in ended if (run := awaiting_run(each))]
             if marks:
                 self._ledger.runs.remember_receipts(marks)

@@ -44,7 +44,10 @@ class ArchiverStanding:
     """Checks, at the start and then periodically, whether one archiver may work.
 
     An archiver that has to wait stores the conflict in its own archive, so that neither a restart
-    nor a loss of Redis's data lets it begin.
+    nor a loss of Redis's data lets it begin. ``process`` is the name in its note.
+
+    An archive's *identity* is a random number that its backups and copies share. Its *location* is
+    a hash that stands for its file or database.
     """
 
     def __init__(
@@ -54,9 +57,12 @@ class ArchiverStanding:
         self._stores = stores
         self._process = process
         self._clock = clock
+        # When this archiver first read the archivers' notes, and what it read. A note that has
+        # changed since then belongs to an archiver that is alive.
         self._first_look: tuple[float, ArchiverRoll] | None = None
         self._verdict: AdmissionVerdict = MayWork()
         self._has_seen_outage = False
+        # This archiver's note once it has been admitted (allowed to work), and None before.
         self._working: ArchiverNote | None = None
         self._admitting = threading.Lock()
 
@@ -85,8 +91,11 @@ class ArchiverStanding:
             if self._working is None:
                 return self._admit()
         stores, own = self._stores, self._working
+        # All is well if Redis belongs to this archive, or to none yet.
         if stores.change_sync.read(limit=1).archive in (None, own.identity):
             return MayWork()
+        # Read the identity again, in case the archive has been replaced. Then give way only if
+        # archivers are working elsewhere with the archive to which Redis belongs.
         self._working = own = self._describe(ensure_identity(self._stores.database))
         owners = stores.archivers.read().owners(own.identity, own.location)
         return OtherArchive(rivals=tuple(owners)) if owners else MayWork()
@@ -143,6 +152,7 @@ class ArchiverStanding:
             self._working = replace(own, location=self._location())
 
     def _admit(self) -> AdmissionVerdict:
+        """Decides whether the archiver may start, and records that in its archive and in Redis."""
         stores, meta = self._stores, ensure_identity(self._stores.database)
         # Judge by the archive alone first. ``look`` returns that verdict if Redis does not respond.
         if isinstance(self._verdict, MayWork):
@@ -150,18 +160,27 @@ class ArchiverStanding:
         facts = self._gather(meta)
         match verdict := judge_admission(facts):
             case OtherArchive(remember=other):
+                # ``other`` is the other archive's identity, if the conflict is not stored yet.
+                # ``WAITED_FOR`` is the row of the archive's table ``meta`` that stores it.
                 if other is not None:
                     raise_meta(stores.database, {WAITED_FOR: other})
                 stores.archivers.renew(replace(facts.own, waits=True))
             case MayWork():
                 if WAITED_FOR in meta:
                     delete_meta(stores.database, WAITED_FOR)
+                # The claim writes this archiver's note. It fails if an archiver at another location
+                # has begun to work since the notes were read.
                 if not stores.archivers.claim(facts.own, facts.roll):
                     return KeepLooking()
                 self._working = facts.own
         return verdict
 
     def _gather(self, meta: Mapping[str, int]) -> AdmissionFacts:
+        """Collects the input for a verdict. ``meta`` has the rows of the archive's table ``meta``.
+
+        The ``roll`` is all unexpired notes, with the identity of the archive to which Redis
+        belongs.
+        """
         try:
             own, roll = self._describe(meta), self._stores.archivers.read()
         # Start watching the notes afresh, since other archivers could not renew theirs either.
@@ -179,6 +198,8 @@ class ArchiverStanding:
         )
         if roll.identity is not None:
             return facts
+        # Redis names no archive. Look for other signs that it has had one: the number of the last
+        # change that an archive has saved, and a recorded loss of data.
         state = self._stores.change_sync.read(limit=1)
         return replace(facts, position=state.position, has_lost=bool(state.lost))
 

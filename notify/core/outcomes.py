@@ -249,6 +249,8 @@ class DeliveryFailure(Exception):
     def uses_quota(self) -> bool:
         """Whether the provider may have accepted the message, or a part of it."""
         is_in_doubt = isinstance(self, UnknownOutcome) or self.reason is Reason.INTERNAL_ERROR
+        # The last two codes mean that an email was refused for its main recipient, but accepted for
+        # cc or bcc addresses.
         return is_in_doubt or self.code in (PARTLY_ACCEPTED, COPIES_SENT, SOME_COPIES_SENT)
 
     @property
@@ -343,6 +345,8 @@ def overall_outcome(outcomes: Mapping[str, Outcome], *, untried: bool) -> Outcom
         for each in earlier:
             if isinstance(each, TemporaryFailure) and each.reason is Reason.GREYLISTED:
                 return last if last.uses_quota else each
+    # The last outcome stands if it rules out any other provider. Otherwise a temporary failure at
+    # any provider, or an untried provider, is a reason to retry.
     if not isinstance(last, TemporaryFailure | CannotSend) or last.suppress:
         return last
     temporary = [each for each in outcomes.values() if isinstance(each, TemporaryFailure)]
@@ -447,6 +451,7 @@ def decide(
         return Dead(reason=outcome.reason, detail=outcome.detail)
     if isinstance(outcome, UnknownOutcome) and not policy.resend_unknown:
         return Dead(reason=Reason.UNKNOWN_OUTCOME, detail=f"last: {outcome.reason}")
+    # A retry may follow. Begin with the usual delay for this kind of failure.
     limited = outcome.rate_limited
     if limited:
         delay = _rate_limit_delay(policy, refusals + 1, random, outcome)
@@ -455,21 +460,27 @@ def decide(
         is_hurried = urgent and outcome.reason is Reason.GREYLISTED
         plain = TemporaryFailure(Reason.PROVIDER_REFUSED, retry_after=outcome.retry_after)
         delay = backoff(policy, attempt, random, plain if is_hurried else outcome)
+    # In an outage, shorten the delay to ``outage_delay``, so that the retry comes soon after the
+    # provider is back.
     early, outage = (
         False,
         isinstance(outcome, TemporaryFailure) and outcome.fault is FaultScope.OUTAGE,
     )
     if outage and outage_delay and _retry_after(policy, outcome) <= outage_delay < delay:
         delay = outage_delay
-        # A retry is used up only when the policy's own delays would have passed.
+        # Shorter delays must not use up the retries sooner. So this retry is ``early``, and does
+        # not count, if it comes before the policy's own delays (without jitter) would have passed.
         due = sum(backoff(policy, n + 1, 0.5, outcome) for n in range(attempt))
         early = (now - first_queued).total_seconds() + delay < due
+    # If every provider keeps failing, and this one is up but refuses, lengthen the delay to
+    # ``FAILING_DELAY``, unless the notification is urgent or the retry would come too late.
     is_refusal = outcome.fault is not FaultScope.OUTAGE or outcome.limits_vendor_account
     if all_failing and is_refusal and not urgent and delay < FAILING_DELAY:
         later = now + timedelta(seconds=FAILING_DELAY)
         is_in_time = later - first_queued <= timedelta(seconds=policy.give_up_after)
         if is_in_time and (expires_at is None or later < expires_at):
             delay = FAILING_DELAY
+    # Give up if the retry would come after the expiry, or exceed the policy's limits.
     next_attempt = now + timedelta(seconds=delay)
     if expires_at is not None and next_attempt >= expires_at:
         return Dead(reason=Reason.EXPIRED, detail=f"last: {outcome.reason}")

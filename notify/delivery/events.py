@@ -51,6 +51,7 @@ class EventPipeline(EvaluatingPipeline):
         self._publisher = GroupPublisher(self.stores.publisher)
 
     def _problem(self, notification: Notification, accounts: OwnAccounts | None) -> str | None:
+        """Returns why the event is invalid, or None."""
         try:
             check_event(notification.data)
         except InvalidNotification as error:
@@ -66,6 +67,9 @@ class EventPipeline(EvaluatingPipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> Handled:
+        """Handles one event from the queue: publishes its deliveries, or lets it wait or end."""
+        # Claim (lock) the event's id in Redis, and read the tenant and its endpoints along with
+        # that. ``Handled`` means that the message has been dealt with already, as a duplicate is.
         id = envelope.notification.tenant or ""
         endpoints = self.stores.endpoints.of_tenant_command(id)
         reads = ClaimReads(tenant=self.stores.tenants.get_command(id), others=[endpoints])
@@ -76,15 +80,23 @@ class EventPipeline(EvaluatingPipeline):
         verdict = self.verdict_on(claimed)
         if verdict is PROCEED:
             return self._fan_out(envelope, claim, endpoints.reply, now)
+        # Neither a go-ahead nor a failure: the event waits, because Redis is being restored.
         if not isinstance(verdict, PermanentFailure):
             waiting = self.next_step(envelope, Waiting(now))
             return self.record_step(envelope, claim, waiting, (), None)
+        # The event ends. If it is skipped, as for a deleted tenant, it leaves no dead letter.
+        # ``ROUTER`` stands in for a provider's name, since none is called.
         failed = history_entry(claim, Attempt(verdict, now, ROUTER))
         if isinstance(verdict, Skipped):
             return self.close(envelope, claim, verdict, [failed], ())
         return self.record_step(envelope, claim, self.next_step(envelope, verdict), (), failed)
 
     def lost_children(self, repeat: Envelope) -> list[Copy]:
+        """Rebuilds the deliveries that were lost with a RabbitMQ queue, to be published again.
+
+        ``repeat`` is the same event, which the application has sent again. Redis has each
+        delivery's state, but only the repeat has the content.
+        """
         event = repeat.notification
         # If the event's record in Redis was restored from the SQL archive, it does not list the
         # deliveries. Derive their ids from the tenant's endpoints instead.
@@ -92,10 +104,12 @@ class EventPipeline(EvaluatingPipeline):
             endpoints = self.stores.endpoints.of_tenant_command(event.tenant or "")
             self.stores.redis.execute(endpoints)
             ids = [delivery_id(event.id, each.id) for each in endpoints.reply]
+        # ``own`` leaves out the ids that an unrelated notification has taken.
         copies = []
         for id, record in self.ledger.children(event.id, event.content_hash, ids).own.items():
             tenant = InternalLabels(record.details.get("labels")).tenant
             if record.awaits_content and tenant in (None, event.tenant):
+                # Date the copy like the original, so that cancellations apply to it alike.
                 first = event.backdated(record.progress.first_queued or event.created_at)
                 copies.append(Copy(delivery_of(first, id.removeprefix(f"{event.id}:")), record))
         return copies
@@ -105,6 +119,7 @@ class EventPipeline(EvaluatingPipeline):
     ) -> Handled:
         """Publishes a delivery or dead letter for each subscribed endpoint, and ends the event."""
         event = envelope.notification
+        # ``until_durable`` retries a call while Redis or RabbitMQ is unavailable.
         wanted = self.until_durable(partial(self._wanted, event, endpoints))
         children = [delivery_id(event.id, id) for id in wanted]
         if disabled := {id: off for id, off in wanted.items() if off}:
@@ -134,6 +149,9 @@ class EventPipeline(EvaluatingPipeline):
             delivery, failure = delivery_of(event, id).evolve(callback=None), suppression.failure
             missed = Envelope(notification=delivery, first_queued=envelope.first_queued)
             letter = deadletter.from_envelope(missed, failure.reason, failure.detail, (), now)
+            # If an unrelated notification has the id, the letter reports that conflict. Otherwise
+            # ``end_unqueued`` records the delivery as dead, and says whether its letter has yet to
+            # be published.
             if self.ledger.children(event.id, event.content_hash, [delivery.id]).taken:
                 letters.append(letter.evolve(reason=Reason.CONFLICT, detail=ID_TAKEN))
             elif self.ledger.end_unqueued(letter, delivery.request_hash, self.terms.retention):

@@ -28,6 +28,7 @@ class SecondTryRule:
 
     def __init__(self, settings: ChannelSettings, providers: Providers) -> None:
         rule = settings.second_try if isinstance(settings, PhoneSettings) else None
+        # For how many seconds a second try stays possible, and for which priorities.
         self._within = rule.within if rule else 0.0
         self._priorities = rule.priorities if rule and len(settings.providers) > 1 else ()
         self._configured = settings.providers
@@ -46,7 +47,9 @@ class SecondTryRule:
     ) -> SecondTry | None:
         """Returns the copy to store, which is sent if this provider reports a failed delivery.
 
-        Returns None if no second try is possible.
+        Returns None if no second try is possible: the message does not qualify, this provider's
+        reports cannot reach Notify, no other provider could send it, or its time has run out.
+        ``accounts`` are the provider accounts of the message's tenant, if it has its own.
         """
         if not (self.is_possible(envelope) and self._providers.reports_on(provider)):
             return None
@@ -66,17 +69,27 @@ class SecondTryRule:
         return {envelope.undelivered_by, *self._guessing(envelope.notification)}
 
     def _guessing(self, message: Notification) -> list[str]:
-        """Returns the providers whose ``templates`` lack the message's ``provider_template``."""
+        """Returns the providers that could only guess their vendor's name for the template.
+
+        A ``provider_template`` names a template that is stored at the vendor. These providers would
+        ask for it although their setting ``templates`` does not list it.
+        """
         if message.provider_template is None:
             return []
         return [each.name for each in self._configured if lacks_template_entry(each, message)]
 
 
 def ends_second_try_unsent(envelope: Envelope, last: Outcome, step: NextStep) -> bool:
-    """Whether a second try ends, and certainly was not sent. It then needs no dead letter."""
+    """Whether a second try ends, and certainly was not sent. It then needs no dead letter.
+
+    ``last`` is the outcome of its latest attempt, and ``step`` is what would follow: a delayed
+    retry, or a dead letter (the stored copy of a failed message).
+    """
+    # ``envelope.provider`` is set if an earlier attempt may have reached that provider.
     if step.do != "dead" or not envelope.is_second_try or envelope.provider:
         return False
     assert isinstance(last, DeliveryFailure)
+    # ``uses_quota`` means that the provider may have accepted the message, or a part of it.
     return step.reason != Reason.UNKNOWN_OUTCOME and not last.uses_quota
 
 

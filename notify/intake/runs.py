@@ -78,6 +78,8 @@ def run_content(
         check_digest_item(request)
     if request.attachments:
         _check_attached(request.attachments, template)
+    # With a ``local_time``, the run is due at that time in its person's own zone. Notify normally
+    # fills the variable ``occurrence_planned`` with the due time, which is then not known yet.
     if (
         request.local_time
         and "occurrence_planned" in template.variables.keys() - request.variables.keys()
@@ -95,6 +97,7 @@ def run_content(
         "data": data,
         "template": template.name,
         "template_version": template.version,
+        # Whether any of the workflow's steps or digests has a condition.
         "conditional": bool(require_workflow(template).conditional),
     }
 
@@ -111,6 +114,8 @@ def run_fields(
         raise InvalidNotification("template", "is required for person: it names the workflow")
     fields: dict[str, Any] = {}
     if isinstance(labels := request.labels, Mapping):
+        # A tenant is a customer organization, and a broadcast is a request for many people. The
+        # labels that Notify sets do not count towards the limit.
         own = {} if request.tenant is None else {TENANT_LABEL: read_tenant_id(request.tenant)}
         own |= {BROADCAST_LABEL: request.id} if request.broadcast else {}
         if len(labels.keys() - {APPLICATION_LABEL, SECRET_LABEL, *own}) > MAX_RUN_LABELS:

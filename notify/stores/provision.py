@@ -55,6 +55,8 @@ def declare_all(settings: Settings) -> str | None:
             api.create_virtual_host()
         for policy in plan.policies(api.version()):
             api.set_policy(policy)
+        # Each new queue gets an identity: its time of creation, stored as a binding. A queue whose
+        # identity differs from the one in Redis has been deleted and created again.
         try:
             now = stores.ledger.now()
             missing, lost = _record_missing(names, api, stores)
@@ -62,10 +64,13 @@ def declare_all(settings: Settings) -> str | None:
             missing = names - api.queues().keys()
             declare(settings.broker, with_identities(plan, missing, site_now()))
             return _UNRECORDED if missing else None
+        # Create the marker by which workers detect that Redis has lost data. A message that is
+        # older than the marker may have lost its record, so the marker must precede the queues.
         with suppress(LedgerUnavailable):
             stores.ledger.mark()
         declare(settings.broker, with_identities(plan, missing, now))
         with suppress(LedgerUnavailable):
+            # Store the identities in Redis. Queues that turn out to be replaced are lost too.
             lost.update(adopt_identities(read_identities(api), stores.queue_losses))
             stores.queue_losses.record_declared(names)
     return f"{len(lost)} queues were missing, with their messages; {_RECOVER}" if lost else None

@@ -35,6 +35,7 @@ _START_EVERY: Final = timedelta(minutes=15)
 # Added to the longest duration found, to cover the start times between the sampled ones, and a
 # change to or from daylight saving time.
 _MARGIN: Final = _START_EVERY + timedelta(hours=1)
+# How many consecutive firings of a cron expression ``_largest_gap`` compares.
 _FIRINGS: Final = 2000
 
 
@@ -45,6 +46,8 @@ def check_workflows(settings: Settings, templates: Templates | None = None) -> l
     because the rest can be set up together with that channel. Invalid templates are skipped,
     because ``check_templates`` reports them.
     """
+    # This setting marks the configuration of an application that only publishes. It has no files or
+    # providers for its channels, so there is nothing to check a workflow against.
     if settings.application.channels:
         return []
     if PERSON in settings.channels:
@@ -65,7 +68,7 @@ def workflow_warnings(settings: Settings, templates: Templates | None = None) ->
     have once it is. ``notify up`` enables that channel with the file in ``channels/optional``.
     """
     if PERSON in settings.channels:
-        if settings.application.channels:
+        if settings.application.channels:  # an application that only publishes has no providers
             return []
         return _problems_of_each(
             settings, templates, lambda workflow: _receipt_warnings(workflow, settings)
@@ -77,6 +80,7 @@ def workflow_warnings(settings: Settings, templates: Templates | None = None) ->
         return []
 
     def check(workflow: Workflow) -> Iterator[str]:
+        # If the site has categories, ``check_workflows`` reports an unknown one.
         if not settings.categories:
             yield from _unknown_category(workflow, settings)
         optional = [each for each in workflow.channels if _optional_file(each, settings).exists()]
@@ -151,6 +155,8 @@ def _channel_problems(
 
 
 def _timing_problems(workflow: Workflow, limits: GiveUpAfter) -> Iterator[str]:
+    """Yields a problem if a run (the workflow for one person) can outlast the time for retries."""
+    # An urgent run ignores quiet hours and joins no digest, so only its steps' waits count.
     waits = sum(step.wait or 0.0 for step in workflow.steps)
     for priority, longest in (("urgent", waits), ("normal", longest_run(workflow))):
         if longest > (limit := getattr(limits, priority)):
@@ -162,11 +168,13 @@ def _timing_problems(workflow: Workflow, limits: GiveUpAfter) -> Iterator[str]:
 
 
 def _missing_for_receipts(channel: str, category: str, settings: Settings) -> str | None:
+    """Says why no delivery receipts can arrive for these messages, or None if they can."""
     providers = for_category(channel, settings.channel(channel).providers, category)
     specs = [spec for each in providers if (spec := each.receipt_spec)]
     if not specs:
         is_narrowed = len(providers) < len(settings.channel(channel).providers)
         return f"no provider of {channel} sends any{f' for {category}' if is_narrowed else ''}"
+    # Receipts in the format "dsn" (delivery status notifications) arrive by email, and need no URL.
     if not settings.receipts.url and not any(spec.format == "dsn" for spec in specs):
         return "receipts.url is not set in notify.toml"
     return None if settings.archive.keep_sent else "archive.keep_sent is off in notify.toml"

@@ -27,7 +27,8 @@ from notify.stores.redis.connection import Replication, SharedRedis
 ACCOUNT_FIELD: Final = "account:"
 
 # Lua functions that maintain two indexes: the list of tenants, and the index from a sender's number
-# to the account that has it.
+# to the account that has it. The latter is the hash ``PREFIX:account-numbers``, from
+# "CHANNEL:NUMBER" to "TENANT PROVIDER".
 TENANT_INDEX_FUNCTIONS: Final = f"""
 -- Calls `act` with the index's field and value for each number of a tenant's accounts.
 local function each_number(prefix, id, act)
@@ -62,6 +63,9 @@ end
 # KEYS: the change log, the tenant, its webhook endpoints, its accounts' health and its own texts.
 # ARGV: the prefix, the id, the change's author, the new settings ("" to delete the tenant), and
 # optionally the settings that the tenant must still have for anything to be written.
+# ``change`` writes fields of a hash and logs that. ``forget`` replaces a hash with the given
+# fields, if any, and has its history deleted from the archive (the SQL copy). The hash ``state``
+# has the field "lost" while Redis waits to be restored from the archive.
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -184,6 +188,7 @@ def _read(id: str, fields: Mapping[str, str]) -> Tenant:
     )
 
 
+# ``MOST_OPEN`` is the most accounts per channel that a worker keeps in memory.
 @lru_cache(MOST_OPEN)
 def read_account(field: str, text: str) -> StoredAccount:
     """Parses a field of a tenant's hash that begins with ``ACCOUNT_FIELD``."""

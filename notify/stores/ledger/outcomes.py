@@ -41,7 +41,13 @@ _UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
 
 
 class OutcomeSteps(LedgerBase):
-    """The methods of ``Ledger`` with which the owner of a claim records an attempt's outcome."""
+    """The methods of ``Ledger`` with which the owner of a claim records an attempt's outcome.
+
+    ``retention`` is for how many seconds Redis keeps the record. ``commands`` are other Redis
+    commands of the caller, which are sent together with the write. An ``envelope`` is the
+    notification with the state of its delivery, and a generation is one send under an id, with all
+    its retries.
+    """
 
     def fail_over(
         self,
@@ -90,7 +96,8 @@ class OutcomeSteps(LedgerBase):
         Returns False if the claim is no longer the caller's. If ``envelope`` is given, the result
         is also passed on to the archiver. For a phone number, ``destination`` is the country to
         archive, and defaults to the number's calling code. ``second_try`` is a copy of the message,
-        which is kept in case the provider reports it as undelivered.
+        which is kept in case the provider reports it as undelivered. ``route`` is given if the
+        message's delivery receipt is to count towards the provider's health on that route.
         """
         provider = provider_parts(acceptance.provider, acceptance.provider_id)
         text = _around_time(claim, content_hash, provider)
@@ -145,8 +152,10 @@ class OutcomeSteps(LedgerBase):
         if history and history[-1].reason == Reason.ERASED:
             envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
         notification = envelope.notification
+        # Each message's id begins with the run's id, so only the rest is stored.
         suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
         text = _around_time(claim, content_hash, f"{scripts.CLOSED}{state}|{suffixes}")
+        # Workflows are carried out by the router, whose name stands in for a provider's.
         provider = ROUTER if notification.kind in WORKFLOW_KINDS else ""
         entry = self._stream_entry(envelope, state, provider, "")
         outcome = ("sent", _lines(history), "", *text, entry)
@@ -205,6 +214,16 @@ class OutcomeSteps(LedgerBase):
         commands: Sequence[Command[Any]],
         second_try: str = "",
     ) -> bool:
+        """Runs the script that stores an outcome. Returns False if the caller has lost the claim.
+
+        ``outcome`` has six texts: the new state, the new history entries, the next step as JSON,
+        the two halves from ``_around_time``, and the entry for the archiver's stream. Those that do
+        not apply are empty. The state "sent" makes the script replace the record with one short
+        string, so it is also passed for a notification that ends without a send.
+        """
+        # A partition is the share of the ledger that has this id. Its ``marker`` key counts writes,
+        # and ``steps_seen`` is the highest count that this process has seen. If the script finds a
+        # lower count, Redis has lost writes.
         partition = self.partitions.of(id)
         step: Command[list[Any]] = scripts.RECORD.command(
             (partition.key(id),),
@@ -226,9 +245,11 @@ class OutcomeSteps(LedgerBase):
         second_try: SecondTry | None = None,
     ) -> str:
         """Returns the result encoded for the archiver's stream, or "" if none is to be written."""
+        # ``_max_backlog`` limits the stream's length. It is 0 if the archive keeps no records.
         if envelope is None or not self._max_backlog:
             return ""
         notification = envelope.notification
+        # The optional fields, each of which only some notifications have.
         extras: dict[str, Any] = (
             {"parts": acceptance.parts} if acceptance and acceptance.parts else {}
         )
@@ -237,6 +258,8 @@ class OutcomeSteps(LedgerBase):
             extras["copies"] = encode_copies(copy_records(notification, left_out))
         if acceptance and notification.tenant and notification.channel == "webhook":
             extras["code"] = acceptance.code
+        # The archiver publishes the callback (a status report to the application). It needs the
+        # notification's trace, and whether the notification was moved to the bulk queues.
         if notification.callback and notification.trace:
             extras["trace"] = notification.trace
         if notification.callback and envelope.moved:
@@ -277,6 +300,7 @@ class OutcomeSteps(LedgerBase):
         # The caller repeats this call until the replicas have the outcome. Leave out the writes
         # that an earlier call has executed, so that they do not count twice.
         pending = [each for each in commands if each.read_only or not hasattr(each, "reply")]
+        # ``replicate`` executes the commands, and returns an error if too few replicas have them.
         if lack := self.partitions.replicate("an outcome", partition.own(step), *pending):
             raise lack
         return bool(partition.remember_steps(step.reply)[0] == "ok")

@@ -61,6 +61,8 @@ _MAX_OFFSET: Final = 2**63 - 1
 # Counting an index's entries stops here, which takes about a millisecond.
 _MAX_COUNTED: Final = 5000
 
+# What ``count_by`` can group by: a column, a span of time (with its seconds), or a label, whose
+# name follows the prefix ``LABEL``.
 COUNTABLE: Final = (
     *("reason", "provider", "channel", "code", "template", "batch", "schedule", "state"),
     "priority",
@@ -149,11 +151,15 @@ class Search:
     """
 
     def __init__(self, connection: Connection, wanted: DeadLetterFilter) -> None:
+        # ``OPEN`` is the state of a letter that nobody has dealt with. Naming it lets the search
+        # use the index of states.
         if wanted.needs_attention and wanted.state is None:
             wanted = replace(wanted, state=OPEN)
         self._filter = wanted
         self._labels = wanted.labels
         self.index, common = self._choose_index(connection)
+        # If even the best index has many matches, use ``FACETS``, unless the filter needs a column
+        # that it lacks: the text, the recipient or the id.
         self.covered = common and not wanted.text and wanted.recipient is wanted.id is None
         if self.covered and self.index != "labels":
             self.index = ""
@@ -162,8 +168,11 @@ class Search:
         self._dead_at: ColumnElement[int] = letters.dead_at
         self._seq: ColumnElement[int] = letters.seq
         if self.index == "labels":
+            # Labels have a table of their own, which repeats each letter's time and number
+            # (``seq``). Sorting by those copies follows that table's key.
             same = LABELS.c.dead_seq == letters.seq
             if self.covered:
+                # ``FACETS`` begins with the time, so the join needs the time to use it.
                 same &= LABELS.c.dead_at == letters.dead_at
             self._source = LABELS.join(DEAD_LETTERS, same)
             self._dead_at, self._seq = LABELS.c.dead_at, LABELS.c.dead_seq
@@ -234,6 +243,7 @@ class Search:
                 column("recipient_key", "recipient").in_(_recipient_keys(wanted.recipient))
             )
         for number, label in enumerate(self._labels):
+            # The rarest label is checked in the joined table, and any other in a subquery.
             if number == 0 and self.index == "labels":
                 found += _is_label(LABELS, label)
             else:
@@ -273,6 +283,7 @@ class Search:
         ]
         unindexed = [name for name in _EXACT_FIELDS if getattr(wanted, name) == ""]
         unindexed += ["needs_attention"] if wanted.needs_attention else []
+        # Counting is needless if an id is given, no index fits, or there is only one condition.
         if "id" in found or not found or len([*found, *unindexed, *wanted.labels[1:]]) < 2:
             return next(iter(found), ""), False
 

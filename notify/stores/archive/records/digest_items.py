@@ -102,6 +102,8 @@ def has_no_needed_link() -> ColumnElement[bool]:
     cancelling or withdrawing the item finds those through the link.
     """
     digest, letter = _RECORDS.digest, DEAD_LETTERS.c.id
+    # Count the digest's own dead letters, those of its messages, and its inbox item. A message's id
+    # is the digest's id, a colon and a suffix, and ";" is the character after ":".
     own, of_messages, in_inbox = (
         select(func.count()).where(each).correlate(NOTIFICATIONS).scalar_subquery()
         for each in (
@@ -124,7 +126,9 @@ def link_written(connection: Connection, records: Iterable[NotificationRecord]) 
         if record.kind is Kind.RUN and joined_digest(record.id, record.attempts):
             ids.add(record.id)
         elif record.kind is Kind.DIGEST and (items := departed_items(record.attempts)):
-            if current_turn(connection):  # the items are in other partitions
+            # A turn is a transaction that has locked only some partitions (groups of ids), and the
+            # items may be in others. The exception has the write repeated with all locked.
+            if current_turn(connection):
                 raise NeedsAllPartitions
             ids.update(map(clean, items))
     if ids:
@@ -138,6 +142,7 @@ def select_unlinked(limit: int) -> Select[Any]:
 
 def link_items(connection: Connection, query: Select[Any]) -> None:
     """Writes the links of the selected records. The caller has locked them."""
+    # An id has one row for each time that it was sent. Only the latest gets the link.
     items = {row.seq: record_from_row(row) for row in connection.execute(query) if row.latest}
     digests = {seq: joined_digest(item.id, item.attempts) or "" for seq, item in items.items()}
     rows = []
@@ -164,7 +169,12 @@ def _histories(connection: Connection, ids: Collection[str]) -> dict[str, list[d
 def _columns(
     item: NotificationRecord, digest: str, history: Sequence[dict[str, Any]]
 ) -> dict[str, Any]:
-    """Returns an item's link columns, which ``schema`` explains. ``history`` is the digest's."""
+    """Returns an item's link columns. ``history`` is the digest's.
+
+    They are the digest's id, the hash of the label that the digest's messages carry, the hash of
+    the label of the item's broadcast, and the channels whose messages were rendered without the
+    item.
+    """
     broadcast = digest and InternalLabels(item.labels).origin
     missed = {*map(message_channel, messages_without(item.id, history))}
     return {

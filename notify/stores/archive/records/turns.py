@@ -67,7 +67,14 @@ class NeedsAllPartitions(Exception):
 class WriteTurn:
     """A transaction's right to write the records of some partitions, with a block of numbers.
 
-    ``change`` is the last change number that the turn has used. The sums are written at its end.
+    ``block`` is the index of the turn's block, and ``counter`` the counter's value when the turn
+    took it. ``change`` is the last change number that the turn has used.
+
+    Writers add to four attributes, from which the sums are updated at the turn's end. ``counted``
+    are the records that have reached a new state. ``corrected`` are undelivered records to subtract
+    again, because they were delivered after all. ``failures`` has the quarter hour, channel and
+    provider of each failed attempt, and ``deliveries`` the changes to the sums of sent messages and
+    their receipts.
     """
 
     def __init__(self, partitions: Collection[int], block: int, counter: int) -> None:
@@ -77,6 +84,7 @@ class WriteTurn:
         self.corrected: list[NotificationRecord] = []
         self.failures: list[tuple[int, str, str]] = []
         self.deliveries = DeliveryChanges()
+        # The lock keys of the lower blocks, whose turns should commit before this one.
         self._earlier = [*map(_key, range(_first_block(counter), block))]
 
     def advance(self, change: int) -> None:
@@ -92,9 +100,13 @@ class WriteTurn:
         """Moves the counter to the turn's last number, and writes the sums, before the commit."""
         if self.change != self._start:
             self._finish_changes(connection)
-        self.deliveries.write(connection)  # A complaint counts without changing a record.
+        self.deliveries.write(connection)  # A spam complaint counts, but changes no record.
 
     def _finish_changes(self, connection: Connection) -> None:
+        """Waits for lower blocks, then moves the counter and writes the sums of the changes.
+
+        Raises ``NeedsAllPartitions`` if the counter has already passed this turn's block.
+        """
         if self._earlier:
             connection.execute(_AWAIT_BLOCKS, {"keys": self._earlier})
         not_passed = update(META).where(CHANGES, META.c.value <= self._start)
@@ -201,6 +213,7 @@ def _lock_block(connection: Connection) -> tuple[int, int]:
 
 
 def _first_block(counter: int) -> int:
+    """Returns the first block whose numbers are all above the counter."""
     return -(-counter // _BLOCK)
 
 

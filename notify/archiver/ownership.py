@@ -92,13 +92,21 @@ AdmissionVerdict = MayWork | KeepLooking | NeedsRedis | OtherArchive
 
 def judge_admission(facts: AdmissionFacts) -> AdmissionVerdict:
     """Decides whether the archiver may work, must wait, or must check again."""
+    # An archive has an identity, a random number that its copies and backups share, and a location,
+    # which stands for its file or database. A rival is a working archiver at another location. If
+    # Redis already belongs to this archive, only one with a copy of it is a rival.
     own, meta, roll = facts.own, facts.meta, facts.roll
     rivals = tuple(roll.rivals(own.identity, own.location))
     live = [each for each in rivals if each not in facts.first]  # Only a renewal proves life.
+    # A conflict is stored in the archive's row ``WAITED_FOR``, as the other archive's identity.
     if live and WAITED_FOR not in meta:
         return OtherArchive(rivals=rivals, remember=live[0].identity)
+    # A stored conflict outlasts the rival: ``needs_recover`` stays true until ``notify recover``
+    # has run, or Redis belongs to this archive.
     if live or roll.needs_recover(meta, own.location):
         return OtherArchive(rivals=rivals)
+    # A note expires ``LIVE_FOR`` seconds after its last renewal. Wait until a rival's note is
+    # renewed or has expired, and give an expected archiver that long to appear.
     if rivals or (facts.looked_for < LIVE_FOR and _expects_other(facts)):
         return KeepLooking()
     return MayWork()
@@ -117,10 +125,15 @@ def judge_without_redis(meta: Mapping[str, int]) -> AdmissionVerdict:
 
 def _expects_other(facts: AdmissionFacts) -> bool:
     """Whether Redis shows signs of an archive elsewhere, whose archiver may be starting too."""
+    # ``roll.identity`` and ``roll.location`` are those of the archive that Redis belongs to.
     own, roll = facts.own, facts.roll
     if roll.location == own.location:
         return False
+    # Even with the same identity, the archive at the other location may still be in use if its
+    # archiver's note has expired without a clean stop (``has_silent``), or in an outage.
     if roll.identity is not None:
         return roll.identity != own.identity or roll.has_silent or facts.has_seen_outage
+    # Redis names no archive. It has used another one if it knows of more archived changes than this
+    # archive has, or if it waits for a restore that this unused archive cannot provide.
     is_behind = facts.meta[LAST_CHANGE] < facts.position
     return is_behind or (facts.has_lost and not has_history(facts.meta))

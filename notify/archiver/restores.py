@@ -32,14 +32,22 @@ def advance_counters(stores: Stores) -> None:
 
     Every earlier copy of Redis is then recognizable by its lower value. Raises ``Unavailable``.
     """
+    # The archive's table ``meta`` has named integers. ``COUNTER`` is its copy of the counter, and
+    # ``COUNTED`` is the value of ``_changes`` when that copy was last raised.
     archived = read_meta(stores.database)
     if _has_changed(archived):
         rows = stores.ledger.counters.advance(archived, stores.settings.redis)
+        # ``rows`` has only the values that Redis has stored durably.
         if COUNTER in rows:
             raise_meta(stores.database, rows | {COUNTED: _changes(archived)})
 
 
 def _changes(archived: Mapping[str, int]) -> int:
+    """Returns a number that grows with each change in the archive.
+
+    It is the sum of two sequence numbers: that of the changes to people, preferences and the like,
+    and that of the changes to notifications' records.
+    """
     return archived[LAST_CHANGE] + archived[LAST_RECORD]
 
 
@@ -53,6 +61,10 @@ def restore_jobs(
     """Returns the job that raises the counters, and the job that restores Redis.
 
     ``require_standing`` raises if this Redis is paired with a different archive database.
+
+    ``poller.job`` makes a job that repeats its first argument, and sleeps in between until its
+    second argument finds work in the poller's latest reading of the stores. A job calls
+    ``on_alive`` to show that it is not stuck.
     """
     advancing = poller.job(
         lambda: advance_counters(stores), lambda poll: _has_changed(poll.archive.meta)
@@ -60,16 +72,21 @@ def restore_jobs(
 
     def counting(on_alive: Callable[[], None]) -> None:
         advancing(on_alive)
+        # The job above returns when the archiver stops. Cover the last changes too.
         with suppress(Unavailable):
             advance_counters(stores)
 
     def step(on_alive: Callable[[], None]) -> None:
         require_standing()
+        # This begins a hold if Redis is behind the archive, and returns whether there is a hold.
         if not compare_with_archive(stores.ledger, read_meta(stores.database)):
             return
+        # Every backup of Redis contains a mark, by which a restored backup is recognized.
         if (state := stores.ledger.restore.state()).is_marked:
             log.error("Redis is from a backup; run: notify recover --yes", extra=recurring())
             return
+        # ``is_restored`` says that the main Redis has lost data, and ``behind`` also finds such a
+        # loss in a cluster's shard. Otherwise the hold is for a switch to a different archive.
         if state.is_restored or stores.ledger.counters.behind(read_meta(stores.database)):
             log.error("Redis is behind the archive; restoring results", extra=recurring())
         else:

@@ -74,6 +74,7 @@ class ReceiptResults:
         page = read_settled(self._archive, after, _CHANGES_AT_ONCE)
         self._report(page.records, now, is_review=False)
         self._cursor = page.cursor
+        # Plan a review of this range, unless all its messages are known to have arrived.
         if after is not None and any(each.state != State.DELIVERED for each in page.records):
             reviews.append(_Review(now + _MINUTE, after, page.cursor - after))
         if reviews and reviews[0].due <= now:
@@ -83,8 +84,14 @@ class ReceiptResults:
         return page.has_more or bool(reviews and reviews[0].due <= now)
 
     def _report(self, records: Sequence[Any], now: int, *, is_review: bool) -> None:
+        """Judges each record as a success, a failure or neither, and adds the results to Redis.
+
+        The records are of messages that a provider has accepted. Their state is ``SENT`` until a
+        final receipt makes it ``DELIVERED`` or ``UNDELIVERED``.
+        """
         results: dict[ProviderRef, Results] = defaultdict(Results)
         successes = cache(self._limits.successes)
+        # Find the urgent messages that have only an interim receipt, which says "on its way".
         waiting = [e.id for e in records if is_review and e.state == State.SENT and _is_urgent(e)]
         heard_of = with_interim_receipts(self._archive, waiting)
         failed = [each.id for each in records if each.state == State.UNDELIVERED]
@@ -92,6 +99,8 @@ class ReceiptResults:
         # works, and failing over would only hand the attack to the standby provider.
         unwanted = with_unwanted_receipts(self._archive, failed)
         for each in (each for each in records if (each.id, each.generation) not in unwanted):
+            # A delivery is reported at the first reading, and a lack of receipts only at the
+            # review.
             if each.state == (State.DELIVERED if is_review else State.SENT):
                 continue
             account = ProviderRef(channel=each.channel, provider=each.provider)
@@ -99,6 +108,9 @@ class ReceiptResults:
             if each.state == State.DELIVERED:
                 result: Success | FailureKind | None = Success(each.sent_at, each.changed_at)
             else:
+                # Look up the route's latest success among the results of receipts (hence ``True``).
+                # If that success was not merely assumed, the route's receipts do confirm
+                # deliveries.
                 last = successes(account).get(keys_of(route, True).route)
                 reports_deliveries = last is not None and not last.is_assumed
                 if each.state == State.UNDELIVERED:
@@ -148,6 +160,8 @@ def _is_urgent(record: Any) -> bool:
 
 
 def _failure(record: Any, evidence: FailureKind, route: Route) -> Failure:
+    """Builds the entry for a streak. A missing receipt counts as seen a minute after the send."""
     at, is_missing = record.sent_at, evidence is FailureKind.MISSING
     seen, code = (at + _MINUTE, "") if is_missing else (record.changed_at, record.code or "")
+    # The second ``seen`` stands in for the time of a retry, as none follows.
     return Failure(record.id, at, seen, seen, evidence, code, route, record.recipient_key)

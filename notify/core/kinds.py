@@ -66,6 +66,8 @@ def kind_from_fields(
     by setting a label.
     """
     if channel == "webhook" and tenant is not None:
+        # A tenant is a customer organization. An event's recipient is a placeholder URL that names
+        # its tenant, and a delivery's is that URL with the endpoint's id appended.
         is_event = is_tenants_address(recipient, tenant)
         is_delivery = is_tenants_address(recipient.rpartition("/")[0], tenant)
         return _kind(id, channel, labels, fans_out=is_event, to_endpoint=is_delivery)
@@ -74,6 +76,8 @@ def kind_from_fields(
 
 def kind_from_labels(id: str, channel: str | None, labels: Mapping[str, str]) -> Kind:
     """Derives the kind of a stored notification, which may lack the content and the recipient."""
+    # This label has the id of the broadcast or event from which a notification stems. The broadcast
+    # or event has the label too, with its own id.
     origin = labels.get(BROADCAST_LABEL)
     to_endpoint = origin is not None and ENDPOINT_LABEL in labels
     return _kind(id, channel, labels, fans_out=origin == id, to_endpoint=to_endpoint)
@@ -82,10 +86,17 @@ def kind_from_labels(id: str, channel: str | None, labels: Mapping[str, str]) ->
 def _kind(
     id: str, channel: str | None, labels: Mapping[str, str], *, fans_out: bool, to_endpoint: bool
 ) -> Kind:
+    """Chooses the kind from the channel, the labels and two flags.
+
+    ``fans_out`` says that the notification is expanded for many people or endpoints, and
+    ``to_endpoint`` that it is addressed to one of a tenant's webhook endpoints.
+    """
+    # Notifications that name a workflow use the channel "person".
     if channel == PERSON:
         if fans_out:
             return Kind.BROADCAST
         return Kind.DIGEST if DIGEST_LABEL in labels else Kind.RUN
+    # A workflow labels its messages with their run's id or with their person's hash.
     if RUN_LABEL in labels or PERSON_LABEL in labels:
         return Kind.MESSAGE
     if channel != "webhook":

@@ -30,6 +30,7 @@ class EvaluatingPipeline(BasePipeline):
     """A pipeline that publishes child notifications instead of calling a provider. Thread-safe."""
 
     def adopt(self, settings: ChannelSettings) -> None:
+        """Applies the channel's settings to ``terms``, the rules under which ids are claimed."""
         super().adopt(settings)
         self.terms = replace(self.terms, resend_unknown=True)  # an evaluation is safe to repeat
 
@@ -38,6 +39,10 @@ class EvaluatingPipeline(BasePipeline):
         """Rebuilds a parent's lost children from a repeated request. Raises ``Unavailable``."""
 
     def _without_sending(self, envelope: Envelope, claim: Claim) -> Handled:
+        """Handles a parent whose claim (a worker's exclusive right to evaluate it) was refused."""
+        # These refusals mean that the parent has been evaluated before: it has ended, a later
+        # message has taken it over, or only its next step remains to be published. This message may
+        # therefore be a repeated request, from which lost children can be rebuilt.
         if isinstance(claim, Duplicate | Stale | Unpublished):
             self.complete(envelope)
         return super()._without_sending(envelope, claim)
@@ -47,11 +52,14 @@ class EvaluatingPipeline(BasePipeline):
 
         If Redis knows of no loss among them, this costs one read.
         """
+        # After the retention, Redis may have forgotten which children were sent.
         if (self.now() - repeat.first_queued).total_seconds() > self.terms.retention:
             return
+        # ``notify recover`` marks a parent as incomplete if it finds that a descendant was lost.
         if not self.until_durable(partial(self.ledger.incomplete, [repeat.notification.id])):
             return
         # Wait while Redis is being restored, because it may still lack the children's recipients.
+        # ``is_known`` keeps the wait from being recorded as the state of the parent.
         if self.ledger.restore.waiting:
             self.postpone(repeat, Postponed(HOLD_DELAY, Handled.ON_HOLD, is_known=True))
         elif not self.until_durable(partial(self._publish_lost, repeat)):
@@ -74,11 +82,13 @@ class EvaluatingPipeline(BasePipeline):
         def messages() -> Iterator[Outgoing]:
             for child, record, moved in copies:
                 child.with_trace(repeat.notification.trace)
+                # ``moved`` sends a child of normal priority through the bulk queues.
                 envelope = Envelope(
                     notification=child,
                     first_queued=now,
                     moved=(moved or repeat.moved) and child.priority == "normal",
                 )
+                # Date the copy like the lost child, so that later cancellations still cover it.
                 envelope = envelope.backdated(record.progress.first_queued or record.changed_at)
                 exchange, message = encode_for_queue(envelope, now=now)
                 yield Outgoing(key=child.id, exchange=exchange, message=message)
@@ -93,11 +103,14 @@ class EvaluatingPipeline(BasePipeline):
         """Returns what follows an evaluation: a dead letter, or a delay that uses up no retry."""
         if isinstance(outcome, PermanentFailure):
             return NextStep(do="dead", reason=outcome.reason, detail=outcome.detail)
+        # ``Continuing`` means that more pages of children follow, at once or ``slowly``. Otherwise
+        # the parent is a run that waits for a time or for the outcomes of its messages.
         if isinstance(outcome, Continuing):
             delay = self.retry_delays[0] if outcome.slowly else 0
         else:
             seconds = min((outcome.until - self.now()).total_seconds(), outcome.check_after)
             delay = delay_within(seconds, self.retry_delays)
+        # Despite its name, ``rate_limited`` counts all attempts that used up no retry.
         return NextStep(do="delay", seconds=delay, rate_limited=envelope.uncounted_attempts + 1)
 
     def close(
@@ -113,6 +126,9 @@ class EvaluatingPipeline(BasePipeline):
         """Records that the parent has ended, and deletes its stored workflow steps.
 
         ``messages`` are the ids of its children.
+
+        ``has_fallback`` says that a run has fallen back from a step that did not reach its person.
+        Redis then goes on recording the receipts and reads of the run's messages.
         """
         id = envelope.notification.id
         state = State.SKIPPED if isinstance(outcome, Skipped) else State.ROUTED

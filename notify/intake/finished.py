@@ -38,7 +38,9 @@ _KNOWN_OPTIONS: Final = frozenset(each.lower() for each in _OPTIONS)
 # A byte order mark, and the first line of an mbox file.
 _BEFORE_HEADERS: Final = re.compile(r"(?:\xef\xbb\xbf)?(?:From [^\s:][^\r]*\r\n)?")
 _SIGNATURE: Final = re.compile(r"application/(x-)?(pkcs7|pgp)-signature")
+# An id that ``requests_of`` has derived, with or without the prefix of an application.
 _SMTP_ID: Final = re.compile(r"(?:^|:)smtp-[0-9a-f]{32}$")
+# Headers that Notify adds to an outgoing email, to match a provider's receipts to it.
 _RECEIPT_HEADERS: Final = ("x-notification-token", "x-notification-generation")
 _MAX_SUBJECT: Final = 200
 # The most characters of a header that are decoded, because decoding is slow.
@@ -90,8 +92,13 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
     own_id = _value(headers, "X-Notify-Id", header_for_hashes)
     if email.id is not None or own_id:
         submission = _hash(own_id)
+        # The caller has chosen an id. A retry may be a newly built email, so compare only the
+        # subject and the content of the parts.
         same = _rebuilt_hash(_value(headers, "Subject", header_for_hashes), message)
     elif mime.first_value(headers, "message-id") and mime.first_value(headers, "date"):
+        # The Message-ID and the Date make the email unique, so its bytes can identify it. The hash
+        # needs the author as ``header_for_hashes`` decodes it, because that decoding never changes.
+        # For a header in plain ASCII, ``author`` is that value already.
         reads_alike = is_plain(mime.first_value(headers, "from"))
         hashed = author if reads_alike else _author(headers, header_for_hashes)
         submission = same = _hash(hashed or "", message)
@@ -99,6 +106,8 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
         # Without a Message-ID and a Date, equal bytes do not show a duplicate: a script may send
         # the same "backup failed" every night.
         submission = same = new_id()
+    # Label the requests, so that all recipients' notifications can be cancelled together: by the
+    # submission's label, or by the id of the first one.
     labels = {CATEGORY_LABEL: category, **email.labels} if category else {**email.labels}
     if len(email.labels) < MAX_LABELS:
         shown = email.id or own_id or submission
@@ -172,6 +181,8 @@ def _is_from_notify(headers: Sequence[mime.MimeHeader]) -> bool:
     A looping email that first came over HTTP with its own Message-ID is recognized only on its
     second pass through the loop.
     """
+    # The header is Notify's if the Message-ID was built from its value, if Notify's other headers
+    # accompany it, or if its value has the form of a derived id.
     id = mime.first_value(headers, "x-notification-id")
     is_in_message_id = mime.first_value(headers, "message-id").startswith(message_id_prefix(id))
     has_token = any(mime.first_value(headers, name) for name in _RECEIPT_HEADERS)

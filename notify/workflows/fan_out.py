@@ -123,6 +123,8 @@ class FanOut:
         the API key that the children count towards, if any. ``channels`` are the channels on which
         the children may send messages.
         """
+        # Find out how far the broadcast has got, and whether it may go on. ``via`` describes the
+        # broadcast to its children: when it was due, and whether it is urgent.
         parent = envelope.notification
         via = parent.origin
         begun = self._progress(envelope, via)
@@ -136,17 +138,23 @@ class FanOut:
         if self._stores.ledger.restore.waiting:
             return Waiting(now)
 
+        # A broadcast of normal priority is ``moved`` if its children use the bulk queues, to be
+        # fair to other senders. Once moved, it stays so.
         channels = sorted(self._stores.settings.channels.keys() & channels)
         envelope = envelope.evolve(
             moved=priority == "normal" and (envelope.moved or progress.moved)
         )
+        # A broadcast in the bulk queues pauses for a backlog, unless it is urgent or this is its
+        # first attempt. ``envelope.queue`` is the channel and the priority of its queue.
         gives_way = envelope.queue[1] == "bulk" and not via.urgent and envelope.attempt > 1
         if gives_way and (paused := self._pause(parent, audience, channels, now)):
             return replace(paused, moved=envelope.moved)
+        # Read the next page, and cut it to what the API key's rate limit allows.
         page, wait = audience.page(progress.after, PAGE, via.due), 0.0
         if rate:
             page, wait = self._within_rate(page, rate, progress.after)
         builders = [each.build for each in page.members if each.build]
+        # Publish the page. Whether to move the broadcast is decided only before its first page.
         route = (parent.channel, *channels)
         may_move = not begun and priority == "normal" and not envelope.moved
         with self._asking_fairness(parent, route, progress.audience if may_move else 0) as moves:
@@ -154,6 +162,7 @@ class FanOut:
             if builders and (envelope.moved or priority == "bulk"):
                 self._record_bulk_page(parent, route, len(builders))
             self._publish(envelope, builders, priority, replace(via, progress=None), now)
+        # Store the progress, and return the parent with its new cursor unless the audience ends.
         progress = replace(
             progress,
             after=page.end or (page.members[-1].key if page.members else progress.after),
@@ -318,5 +327,6 @@ def paced(parent: Notification, progress: FanOutProgress) -> tuple[str, Broadcas
     were stored with the first page, so that all pages agree.
     """
     priority, via = "bulk" if progress.audience > LARGE_AUDIENCE else parent.priority, parent.origin
+    # Remember that the broadcast was urgent if its size has just cost it that priority.
     urgent = via.urgent or parent.priority == "urgent" != priority
     return priority, replace(via, due=read_time(progress.due) or via.due, urgent=urgent)

@@ -32,8 +32,13 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
     plan = router.preview(run)
     evaluation, workflow = plan.evaluation, plan.evaluation.workflow
     quiet = quiet_period(evaluation.quiet, evaluation.zone, evaluation.now)
+    # A workflow tries its steps in order, and each step sends on some channels. A step is usable if
+    # the person has an address on one of them, and the steps after the first usable one are
+    # fallbacks. If a usable step's condition cannot be evaluated, that fails the preview, as it
+    # would fail the run. In a fallback, which the run may never need, the error is only shown.
     steps, is_fallback = [], False
     for number, step in enumerate(workflow.steps):
+        # A step may wait for an outcome of its messages (``until``) before the next step follows.
         watching = {"until": step.until, "wait": duration_text(step.wait)} if step.wait else {}
         is_usable = any(plan.reach[channel].recipients for channel in step.send)
         if not (is_usable and (error := evaluation.condition_errors.get(number))):
@@ -43,13 +48,16 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
         else:
             raise ConditionError("template", error)
         is_fallback = is_fallback or is_usable
+    # A workflow can have rules that collect several runs into one combined message, a digest.
     rule = matching_digest(evaluation, router.renderer) if evaluation.may_be_digested else None
     return {
         "workflow": evaluation.template.name,
         "category": workflow.category,
         "language": evaluation.person.language,
         "zone": str(evaluation.zone),
+        # The end of the person's quiet hours, if they apply now.
         "held_until": quiet[1].astimezone(evaluation.zone).isoformat() if quiet else None,
+        # The messages that are sent besides those of the steps.
         "always": _messages(plan, workflow.always),
         "digest": rule and _digest(evaluation, rule),
         "steps": steps,
@@ -59,7 +67,11 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
 
 
 def _conditions(evaluation: Evaluation, chosen: DigestRule | None) -> list[dict[str, Any]]:
-    """Returns the results of the digests' conditions up to the first match, and of the steps'."""
+    """Returns the results of the digests' conditions up to the first match, and of the steps'.
+
+    ``chosen`` is the first digest rule that matches the run, if any. The rules before it are
+    reported as false, and those after it are left out. So is a step whose condition has no result.
+    """
     rows, is_choosing = [], evaluation.may_be_digested
     for key, rule in evaluation.workflow.conditional.items():
         if isinstance(rule, DigestRule):
@@ -82,6 +94,7 @@ def _digest(evaluation: Evaluation, rule: DigestRule) -> dict[str, Any]:
 
 
 def _messages(plan: Plan, channels: Sequence[str]) -> list[dict[str, Any]]:
+    """Returns a row for each message on these channels, or for the reason why there is none."""
     rows: list[dict[str, Any]] = []
     for channel in channels:
         own = [each for each in plan.messages if each.channel == channel]

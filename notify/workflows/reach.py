@@ -36,19 +36,32 @@ def reach_on(
     ``category`` is None if it was removed from the configuration. People cannot switch off a
     required category, but ``optional`` makes it count as an ordinary one. ``suppressions`` and
     ``invalid`` are keyed by channel and recipient; ``invalid`` says why a message cannot be built.
+
+    The result has the usable addresses. If there are none, it has the obstacle as a ``Cause``, and
+    a text that explains it. If several addresses are unusable, the last one's obstacle is given.
     """
     recipients = person.recipients(channel)
     choice = effective_choice(category, name, channel, person, tenant, optional=optional)
     if not choice.enabled:
+        # ``choice.at`` is when the person made the choice, and None if they made none. A removed
+        # category is sent only to people who have switched it on, so for anybody without a choice
+        # it is an error. The last argument is the cause to report if the workflow fails for it.
         if category is None and choice.at is None:
             return Reach((), Cause.INVALID, unknown_category_text(name), Cause.UNKNOWN_CATEGORY)
+        # ``SWITCHED_OFF`` says that the person has no address for this channel either.
         obstacle = Cause.OPTED_OUT if recipients else Cause.SWITCHED_OFF
         return Reach((), obstacle, opted_out_text(name, choice.at, choice.tenant))
+    # An empty ``Reach`` means "no address".
     usable, blocked = [], Reach()
+    # A suppression may spare some messages, depending on whether they are urgent, required or
+    # marketing. ``message`` has these properties.
     message = class_in(category, urgent=urgent, optional=optional)
     for recipient in recipients:
         suppression = suppressions.get((channel, recipient))
         if suppression and suppression.stops(message):
+            # A STOP or a complaint (``protected``), or a suppression of only some messages, is the
+            # person's own choice, unlike a bounce. If it stops a required message, from which
+            # nobody can opt out, the address counts as ``BLOCKED``.
             if suppression.protected or suppression.scope != "all":
                 cause = Cause.BLOCKED if message.required else Cause.OPTED_OUT
                 blocked = Reach((), cause, f"opted out of {channel}")

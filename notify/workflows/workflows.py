@@ -46,6 +46,7 @@ class _Folder:
     error: ConfigError | InvalidNotification | None = None
     read_at: float = 0.0
     asked_for: set[str | None] = field(default_factory=set)
+    """The versions that runs have named before, which therefore cause no early read again."""
 
 
 class Workflows:
@@ -76,15 +77,20 @@ class Workflows:
     def versions(self, name: str, accepted: Collection[str | None]) -> Iterator[Template]:
         """Yields the template versions that may render a run, newest first.
 
-        ``accepted`` are the versions that the run, or a digest's items, were checked against. Redis
-        is read only if the caller needs more than the current one. If there is no version at all,
-        this raises the ``InvalidNotification`` or ``ConfigError`` of the template's folder.
+        ``accepted`` are the versions that the run was checked against when it was accepted. There
+        can be several for a digest, which combines runs. Redis is read only if the caller needs
+        more than the current one. If there is no version at all, this raises the
+        ``InvalidNotification`` or ``ConfigError`` of the template's folder.
         """
+        # First the current files, if they are valid. ``seen`` begins with None, which stands for a
+        # run that names no version.
         folder = self._folder(name, accepted)
         last, seen = folder.template, set[str | None]([None])
         if last is not None and folder.error is None:
             seen.add(last.version)
             yield last
+        # Then the versions in Redis: the accepted ones that the template's history lacks, and that
+        # history from its newest version back to the oldest accepted one.
         if wanted := set(accepted) - seen:
             history = self._store.history(name)
             oldest = max((history.index(each) for each in wanted if each in history), default=-1)
@@ -92,6 +98,7 @@ class Workflows:
                 if version not in seen and (template := self._earlier_version(name, version)):
                     seen.add(version)
                     yield template
+        # Finally, if the files are broken now, the last valid version that this worker has read.
         if last is not None and last.version not in seen:
             yield last
         elif folder.error is not None and len(seen) == 1:
@@ -141,8 +148,10 @@ class Workflows:
         try:
             new = old if old and in_thread(old.is_unchanged) else in_thread(self._load, name)
         except InvalidNotification as error:
+            # The template has been removed, or has no workflow.
             folder.template, folder.error = None, error
         except ConfigError as error:
+            # The files are invalid. Keep the last valid template.
             folder.error = error
             problems = list(error.problems)
             log.error("template cannot be read", extra=recurring(template=name, problems=problems))
@@ -175,10 +184,12 @@ class Workflows:
             return template
 
     def _is_due(self, version: str, current_of: str | None) -> bool:
+        """Whether to store a version in Redis, because this worker has not done so lately."""
         stored_at = self._stored_at.get((version, current_of))
         return stored_at is None or time.monotonic() > stored_at + _STORE_AGAIN_AFTER
 
     def _keep(self, version: str, packed: str, current_of: str | None) -> None:
+        """Stores a version. ``current_of`` names the template whose current files it is, if any."""
         if not self._read_only:
             self._store.keep(version, packed, current_of=current_of)
         _remember(self._stored_at, (version, current_of), time.monotonic(), _MAX_REMEMBERED)

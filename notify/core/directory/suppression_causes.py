@@ -59,6 +59,7 @@ _BOUNCE: Final = re.compile(
 )
 # An address or a number, or what is left of one in a reason that was cut.
 _RECIPIENT: Final = re.compile(r"\S*[@<]\S*|\+?\d[\d ()-]{6,}")
+# The sources that stand for an application, an operator or a file, and not for a provider.
 _NO_PROVIDERS: Final = ("api", "operator", IMPORT)
 
 
@@ -212,6 +213,8 @@ def new_cause(
     time. A complaint or a dead address applies to all messages, so its ``tenant`` is dropped.
     """
     opted_out = is_opt_out(reason, source, comment)
+    # An opt-out of a phone number is a STOP, unless it only concerns marketing. On other channels,
+    # an opt-out that blocks everything is a complaint, and a narrower one is an unsubscribe.
     if reason == NO_MARKETING and has_phone_numbers(channel):
         kind = CauseKind.MARKETING
     elif opted_out and has_phone_numbers(channel):
@@ -246,6 +249,7 @@ def read_causes(channel: str, fields: Mapping[str, str]) -> list[SuppressionCaus
     locked = instant(fields["locked"]) if "locked" in fields else None
     if locked is None:  # Releases up to 0.7 handled START by deleting "locked".
         causes = [each for each in causes if not each.protected]
+    # A summary that matches none of the causes is a cause of its own.
     if not any(_describes(fields, each) for each in causes):
         causes.append(_described_cause(channel, fields, locked))
     if locked and not any(each.opted_out_at and each.opted_out_at >= locked for each in causes):
@@ -292,6 +296,8 @@ def with_causes(
     if not fields:
         return dict(added)
     causes = _in_order(channel, read_causes(channel, fields) + read_causes(channel, added), fields)
+    # The comment belongs to the widest cause. Take the comment and the address from ``added`` only
+    # if it has brought a new widest cause.
     if _describes(fields, causes[0]) or not _describes(added, causes[0]):
         return _rewritten(channel, fields, causes)
     # A cause from a delivery receipt has only the masked address, so keep the stored address then.
@@ -319,6 +325,7 @@ def with_impersonal_reasons(channel: str, fields: dict[str, str]) -> dict[str, s
 def _rewritten(
     channel: str, fields: Mapping[str, str], causes: list[SuppressionCause]
 ) -> dict[str, str]:
+    """Rebuilds a hash with these causes. Its comment stays only if the widest cause is the same."""
     comment = fields["by"] if _describes(fields, causes[0]) else ""
     return _fields(channel, causes, fields["recipient"], comment)
 
@@ -326,6 +333,7 @@ def _rewritten(
 def _fields(
     channel: str, causes: list[SuppressionCause], recipient: str, comment: str
 ) -> dict[str, str]:
+    """Builds a hash from sorted causes: the summary of the first, and a field for each."""
     widest = causes[0]
     fields = {"recipient": recipient, "reason": widest.reason, "source": widest.source}
     fields |= {"by": comment, "since": str(micros(widest.since))}
@@ -366,6 +374,7 @@ def _in_order(
 
 
 def _describes(fields: Mapping[str, str], cause: SuppressionCause) -> bool:
+    """Whether the hash's summary fields describe this cause."""
     notes = fields.get("since"), fields.get("source"), fields.get("reason")
     return notes == (str(micros(cause.since)), cause.source, cause.reason)
 
@@ -373,6 +382,7 @@ def _describes(fields: Mapping[str, str], cause: SuppressionCause) -> bool:
 def _described_cause(
     channel: str, fields: Mapping[str, str], locked: datetime | None
 ) -> SuppressionCause:
+    """Builds a cause from the hash's summary fields alone."""
     # Only a provider reports when a recipient has opted out. With any other source, the time in
     # "locked" belongs to another cause.
     is_reported = fields["source"] not in _NO_PROVIDERS

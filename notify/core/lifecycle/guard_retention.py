@@ -24,6 +24,7 @@ from notify.core.workflows.runs import HistoryKind
 
 DEFAULT_RETENTION: Final = 7 * 86400.0
 CANCELLATIONS_KEPT: Final = 30 * 86400
+# Seconds for which erasure marks, and other logged data that stops sends, are kept.
 EXPIRING_SUBJECTS_KEPT: Final = 90 * 86400
 
 
@@ -33,11 +34,17 @@ class Guard(StrEnum):
     The value is stored, as the ``code`` of the attempt that has found a notification too old.
     """
 
+    # The workflow steps that a run has already taken.
     RUN_STEPS = "run_steps"
+    # The runs that a digest combines.
     DIGEST_ITEMS = "digest_items"
+    # The record that a worker has taken or sent a notification, which stops duplicates.
     CLAIMS = "claims"
+    # The times at which recipients' data was erased, which stop their older notifications.
     ERASURE_MARKS = "erasure_marks"
+    # The requests not to send certain queued notifications.
     CANCELLATIONS = "cancellations"
+    # The record that an id was accepted.
     ADMISSIONS = "admissions"
 
 
@@ -131,8 +138,10 @@ def outlived(
 
 def due_time(notification: Notification) -> datetime:
     """Returns when a notification was first due. Sending it again does not move that time."""
+    # ``via`` is set on a broadcast and on what it produces. ``origin`` is its parsed form.
     if notification.via:
         return notification.origin.due
+    # A notification from a schedule has its planned time in this label.
     planned = read_time(notification.labels.get("planned"))
     return max(notification.created_at, planned or notification.created_at)
 
@@ -150,12 +159,17 @@ def _run_began(
     The run's age counts from then, because it must not publish that message again.
     """
     run, began = envelope.notification, envelope.first_queued
+    # A run that was sent again, or that stems from a broadcast, may have had an earlier copy, which
+    # could publish messages from the due time on.
     if envelope.generation > 1 or run.via:
         due = due_time(run)
         # If the run was already too old when it was replayed (sent again after a failure), its age
         # counts from the replay, which has made its own checks.
         if (began - due).total_seconds() <= retention:
             began = min(began, due)
+    # A run that is planned for a time in its person's zone first waits for that time, which its
+    # first history entry has as ``code``. At most ``ALL_ZONES`` of this wait is left out of its
+    # age: the 26 hours between the world's first and last time zones.
     if run.local_time and history and history[0].get("reason") == HistoryKind.DEFERRED:
         deferred_until = read_time(history[0].get("code")) or began
         return min(max(began, deferred_until), began + ALL_ZONES)

@@ -23,7 +23,11 @@ def last_occurrence(archive: Database, first: str, since: datetime) -> str | Non
     caused has one; such an id begins with the firing's. Records created before ``since`` are
     ignored.
     """
+    # A firing's id has a form such as "schedule:NAME:TIME", so ids sort by time. ";" is the
+    # character after ":", which makes ``end`` the upper bound of this schedule's ids.
     id, end = NOTIFICATIONS.c.id, f"{first.rpartition(':')[0]};"
+    # Cutting an id to the length of ``first`` leaves the firing's id. Comparing the last character
+    # of that part leaves out ids in which the time does not end at the same place.
     query = select(func.substr(id, 1, len(first))).where(
         id >= first,
         id < end,

@@ -139,6 +139,8 @@ def _partial_index(name: str, where: ClauseElement, *columns: str) -> Index:
     return Index(name, *columns, sqlite_where=where, postgresql_where=where)
 
 
+# The channel "person" is that of runs. The calls of ``replace`` test whether the run's history in
+# ``attempts`` mentions that it joined a digest or was withdrawn from one.
 UNLINKED: Final = text(
     "channel = 'person' AND latest AND digest IS NULL"
     """ AND replace(replace(attempts, '"digest"', ''), '"withdrawn"', '') != attempts"""
@@ -331,12 +333,17 @@ USAGE_SUMS: Final = Table(
     ),
     *(Column(name, BigInteger, nullable=False) for name in ("messages", "segments", "estimated")),
 )
+# The records that were not yet sent when the counting of usage passed them. Each is counted if a
+# later change shows it as sent.
 USAGE_UNSENT: Final = Table(
     "usage_unsent", METADATA, Column("seq", BigInteger, primary_key=True, autoincrement=False)
 )
+# The names of all applications that the counting has known. An id's prefix counts as an application
+# in the sums only if it is such a name.
 USAGE_APPLICATIONS: Final = Table(
     "usage_applications", METADATA, Column("name", Text, primary_key=True)
 )
+# The days for which the usage report may be incomplete, each with the cause.
 USAGE_GAPS: Final = Table(
     "usage_gaps",
     METADATA,
@@ -351,7 +358,8 @@ def _receipts_index(flag: str, *names: str) -> Index:
     return Index(f"receipts_{flag}_{names[0]}", *names, sqlite_where=where, postgresql_where=where)
 
 
-# One row for each event from a provider. ``identity`` is a hash that its repeats share.
+# One row for each receipt: an event from a provider, such as "delivered". ``identity`` is a hash
+# that its repeats share. A receipt is *unmatched* until the record of its message has been found.
 RECEIPTS: Final = Table(
     "receipts",
     METADATA,
@@ -367,6 +375,7 @@ RECEIPTS: Final = Table(
     Column("code", Text, nullable=False),
     Column("reason", Text, nullable=False),
     Column("detail", Text, nullable=False),
+    # Whether to stop sending to the address.
     Column("suppress", Boolean, nullable=False),
     Column("at", BigInteger, nullable=False),
     Column("received_at", BigInteger, nullable=False),
@@ -376,9 +385,12 @@ RECEIPTS: Final = Table(
     # Whether its effects in Redis, on the send's state or the suppression list, are still pending.
     Column("due", Boolean, nullable=False),
     Column("recipient_key", Text, nullable=False, server_default=""),
+    # Which part of a long SMS the event is about, and the number of parts.
     Column("part", Text, nullable=False, server_default=""),
     Column("parts", Integer),
+    # Whether it is clearly an unsubscribe, which blocks fewer messages than a complaint.
     Column("unsubscribe", Boolean, nullable=False, server_default=false()),
+    # Whether the message was blocked on purpose, so that no other provider may be tried.
     Column("unwanted", Boolean, nullable=False, server_default=false()),
     Column("tenant", Text, nullable=False, server_default=""),
     Index("receipts_id", "id"),
@@ -387,7 +399,8 @@ RECEIPTS: Final = Table(
     _receipts_index("due", "received_at"),
 )
 
-# The outbox of callbacks. ``id`` and ``generation`` are those of the record that has changed.
+# The outbox of callbacks, the webhooks that tell an application what became of its notification.
+# ``id`` and ``generation`` are those of the record that has changed.
 _UNPUBLISHED: Final = column("published_at").is_(None)
 CALLBACKS: Final = Table(
     "callbacks",
@@ -543,7 +556,8 @@ ACTIONS: Final = Table(
     sqlite_autoincrement=True,
 )
 
-# The progress and the owner of each batch. A replay of dead letters is a batch too.
+# The progress of each batch, a job that sends a notification for each row of a source such as a
+# file. A replay of dead letters is a batch too.
 BATCHES: Final = Table(
     "batches",
     METADATA,
@@ -553,15 +567,20 @@ BATCHES: Final = Table(
     Column("source", Text, nullable=False),
     # The corrected recipient or text of a replay, kept until the replay ends.
     Column("corrections", Text),
+    # A hash by which the same source is recognized again.
     Column("fingerprint", Text, nullable=False),
     Column("rate", Double, nullable=False),
     Column("total", BigInteger),
+    # Every row up to this number has been dealt with. The next columns count the rows that were
+    # published (by channel), were invalid, could not be published, and may have been published
+    # twice.
     Column("cursor", BigInteger, nullable=False),
     Column("published", Text, nullable=False),
     Column("rejected", BigInteger, nullable=False),
     Column("failed", Integer, nullable=False),
     Column("repeats", BigInteger, nullable=False),
     Column("actor", Text, nullable=False),
+    # The process that runs the batch, and its last sign of life.
     Column("owner", Text),
     Column("beat_at", BigInteger),
     Column("created_at", BigInteger, nullable=False),
@@ -592,6 +611,7 @@ REPLAY_LETTERS: Final = Table(
     Column("id", String(128)),
     Column("generation", Integer),
     Column("result", String(32)),
+    # The name of another replay that took the letter first.
     Column("other", String(96)),
     Column("note", Text, nullable=False),
     Column("at", BigInteger),
@@ -606,7 +626,8 @@ REPLAY_LETTERS: Final = Table(
     ),
 )
 
-# The record that a person was erased; ``erasing`` explains the proof.
+# One row for each erasure of a person's data. ``proof`` is a slow, salted hash of who was erased,
+# so only somebody who can name the person can find the row; see ``erasing``.
 ERASURES: Final = Table(
     "erasures",
     METADATA,
@@ -619,6 +640,7 @@ ERASURES: Final = Table(
     Index("erasures_proof", "proof"),
     sqlite_autoincrement=True,
 )
+# The salts of those hashes.
 ERASURE_KEYS: Final = Table(
     "erasure_keys",
     METADATA,

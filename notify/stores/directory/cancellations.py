@@ -55,6 +55,7 @@ def script_arguments(selector: str, stored: str) -> tuple[str, str, str, str, st
     (``entry``), and ``kept_until`` in epoch seconds.
     """
     values, hashed = json.loads(stored), hashed_selector(selector)
+    # ``before`` is the cutoff: the cancellation covers the notifications accepted before then.
     before = int(datetime.fromisoformat(values["before"]).timestamp())
     until = int(values.get("kept_until") or before + CANCELLATIONS_KEPT)  # 0.2 did not store it
     entry = json.dumps(values | {"value": hashed.partition(" ")[2]}, sort_keys=True)
@@ -66,7 +67,11 @@ def _hash(selector: str) -> str:
 
 
 # Lua functions. ``put_in_force`` writes a cancellation into the hash that workers read.
+#
 # ``apply_cancellation`` makes that hash agree with a restored subject, whose fields are ``fact``.
+# It first removes the cancellation that the subject had before the restore, unless the hash has one
+# with another cutoff by now. It then puts the restored one in force, unless that was lifted or has
+# expired: under its plain selector if that is still known, and otherwise under the hashed one.
 CANCELLATION_FUNCTIONS: Final = f"""
 local CANCELLATIONS = '{CANCELLATIONS}'
 local function put_in_force(cancelled, selector, json, kept_until)
@@ -102,6 +107,7 @@ end
 """
 
 # The start of the scripts below. Its function ``store`` writes a cancellation to both keys.
+# ``log_fact`` replaces a subject's fields, and appends that change to the change log.
 # KEYS: the hash that workers read, and the change log.
 # ARGV: the result of ``script_arguments``, and the change's author.
 PRELUDE: Final = (

@@ -29,6 +29,10 @@ from notify.stores.redis.connection import SharedRedis
 _RECORDS_PER_SCRIPT: Final = 100
 _BUCKETS_PER_SCRIPT: Final = 50
 
+# ``TOMBSTONE_FUNCTIONS`` defines ``open_directory``, which sets the Lua variables ``directory``
+# (the key ``PREFIX:compacted``) and ``buckets`` (their number). It also defines ``field_of``, which
+# hashes an id, and ``bucket_of``, which chooses the bucket for that hash. A tombstone begins with
+# its expiry in seconds, as four bytes.
 STORE_FUNCTIONS: Final = """
 -- Redis packs a hash of up to 128 fields. Few buckets get much above this size.
 local FULL = 64
@@ -83,6 +87,12 @@ end
 # Replaces finished records with tombstones. It skips a record that a tombstone cannot represent, or
 # that would outlast the archive's copy. The record of a run (a workflow for one person) is replaced
 # only if the caller has checked that the run is over.
+#
+# A finished record is one string:
+#   v1|generation|attempt|content's hash|time|provider|detail|earlier hashes|tags
+# If no provider was called, "=skipped", "=routed" (it has created other notifications) or
+# "=cancelled" stands in for the provider. A routed run's detail lists the suffixes of its messages'
+# ids. ``ending`` is 1 for a sent record, 2 for a skipped one, and 3 for a routed one.
 #
 # KEYS: the partition's ``marker``; see ``partitions``.
 # ARGV: the prefix, 1 if the runs are known to be over, then for each record its id, its generation,
@@ -233,8 +243,10 @@ class Compaction:
         the digest. A run that is over stays over.
         """
         messages = SummaryReads(self._partitions, (id for ids in runs.values() for id in ids))
+        # The key "digest-of:ID" exists for a run that has joined a digest.
         items = {id: Command[int]("EXISTS", f"{self._prefix}:digest-of:{id}") for id in runs}
         self._partitions.execute(*messages.commands, *items.values())
+        # The reply is "sent" for every finished record, even if its message was skipped.
         ended = {id for id, reply in messages.replies() if reply[0] == "sent"}
         return {id for id, ids in runs.items() if ended.issuperset(ids) and not items[id].reply}
 

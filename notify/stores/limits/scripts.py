@@ -26,6 +26,12 @@ from notify.stores.limits.streak_functions import STREAK_FUNCTIONS
 from notify.stores.limits.values import StateReply
 from notify.stores.redis.commands import GroupScript, Script
 
+# The start of most scripts. ``keep`` raises a key's time to live, and ``exact`` formats a number
+# without rounding it.
+#
+# ``is_suppressed`` reads a suppression's hash, which has a field for each cause, such as a bounce.
+# The name of a cause that applies to only one tenant (a customer organization) contains "%40", an
+# encoded "@". Such causes are ignored here, and checked when the worker claims the notification.
 _PRELUDE: Final = """
 local SECOND, HOUR = 1e6, 3600e6
 local function clock()
@@ -62,6 +68,7 @@ end
 
 
 # Computes a provider's lowered rate after it has refused sends; see ``Limits.slow_down``.
+# Its arguments are the fields ``top``, ``back`` and ``hold`` of the hash ``pace``, described below.
 _SLOWED_RATE: Final = """
 -- The rate (1/s) that a slow-down leaves; nil without one, and when it is over. It is half of
 -- ``top`` while paused, and grows as TCP's window does after a loss (RFC 9438, section 4.2): fast
@@ -136,6 +143,15 @@ end
 #
 # Shared keys: pace, normal, urgent, and the quotas' keys. Each call's own key: suppression. The
 # calls change local variables, which are written to Redis once, at the end.
+#
+# Shared arguments: now, the priority, the lease (how long a send counts as in flight), the rate and
+# its burst, the concurrency and the daily cap (each in total and for non-urgent sends), the quotas,
+# and the starts of three days. Each call's own arguments: its token and its cost. ``GroupScript``
+# defines ``for_each_member``, ``none_exists``, ``own_keys`` and ``shared_args``.
+#
+# The function ``reserve`` checks, in this order: the suppression, a pause, the daily cap, the
+# quotas, the concurrency and the rate. Only if all have room does it count the send in each.
+# Callers that are denied a slot get turns at most 38,200 microseconds apart.
 RESERVE: Final = GroupScript(
     _PRELUDE
     + QUOTA_FUNCTIONS
@@ -295,6 +311,10 @@ return replies
 
 
 # Gives back a reservation under which nothing was sent.
+# The rate's slot is given back only if no later one has been given out.
+# KEYS: pace, and the set that has the send's token.
+# ARGV: now, the token, the cost, "dn" or "du", and the day and the two values of ``tat`` that
+# RESERVE has returned
 RELEASE: Final = Script(
     """
 local pace, tokens = unpack(KEYS)
@@ -312,6 +332,7 @@ end
 
 # Corrects the quotas when a send has ended. RESERVE has assumed that the send lasts until the end
 # of its lease; this counts it as ending now, or removes it if the reservation was unused.
+# ARGV: now, the quotas, the end of the lease, the cost, and 1 if the reservation was unused
 SETTLE_QUOTAS: Final = Script(
     _PRELUDE
     + QUOTA_FUNCTIONS
@@ -520,9 +541,17 @@ local function change(lasts, refusing)
 end
 """
 
-# Adds a process's ``Sample`` to each provider's statistics and streaks, and opens or closes the
-# breaker accordingly. Returns a ``StateReply`` for each provider.
-# ARGV: see ``report_channels``
+# Adds a process's ``Sample`` (the results of its latest sends) to each provider's statistics and
+# streaks of consecutive failures, and opens or closes the breaker accordingly. Returns a
+# ``StateReply`` for each provider.
+#
+# A send is "late" if it began before the breaker last changed, or is a retry whose message may be
+# at fault; it counts only in the statistics. ``trial`` is the result of the one send that tests a
+# half-open breaker, and ``bypass`` that of an urgent send that has passed an open one. A result is
+# "ok", "failed" (an outage), "error" (the message may have caused it) or "refused" (the vendor
+# account was refused). The last two count as refusals.
+#
+# ARGV: now, then sixteen values for each provider; see ``Limits.report_channels``
 REPORT: Final = Script(
     _STATE
     + _CHANGE_BREAKER
@@ -667,6 +696,7 @@ end
 # Stores the operator's mode, and adds the change to the log from which it can be restored after a
 # loss of Redis.
 # KEYS: the mode, the key that represents the mode in that log, and the log
+# ARGV: now, the mode ("enabled", "draining" or "disabled"), its author, and its duration or empty
 SET_MODE: Final = Script(
     _PRELUDE
     + CHANGE_FUNCTIONS
@@ -716,6 +746,11 @@ end
 # Asks whether a URL may be sent to now, and takes the trial if one is due. Returns "suppressed",
 # "held" or "free", the wait, and the flags of a ``ReceiverPermit``.
 # KEYS: server, URL, suppression
+# ARGV: now, how long a trial may last, the wait while another trial runs, the longest pause, and 1
+# if the URL answered its last send, so that its server's pause does not apply
+#
+# The flags say whether the receiver has been silent, whether Redis has an entry for the URL or its
+# server, and whether this send is the trial.
 ENTER_RECEIVER: Final = Script(
     _RECEIVER_PRELUDE
     + """
@@ -749,6 +784,8 @@ return {'free', 0, silent, known, #trying > 0 and 1 or 0}
 # Records the result of a send to a URL. Returns the lengths of the pauses that it begins for the
 # URL and for its server, or 0 for none.
 # KEYS: server, URL
+# ARGV: now, the result, the pause for "busy", the first and the longest pause for silence, how many
+# silences pause a URL and how many a server, and 1 if the server answers other sends
 REPORT_RECEIVER: Final = Script(
     _RECEIVER_PRELUDE
     + """

@@ -77,13 +77,19 @@ class LogPage:
     """The oldest changes in the log, and the fields of the state hash at the same moment."""
 
     changes: tuple[Change, ...]
+    # Changes with every step of an archiver, so that a step notices when another has interfered.
     version: str
     position: int
+    # Whether a loss was noticed that has not been restored yet.
     lost: bool
+    # Whether an archiver has ever run with this Redis.
     has_archiver: bool
+    # Whether the archive may lack data that Redis has, so that all subjects must be compared.
     recopy: bool
     is_held: bool = False
+    # The identity of the archive that ``position`` refers to.
     archive: int | None = None
+    # A checkpoint of the counter that numbers the changes to notifications' records in the archive.
     records_checkpoint: int = 0
 
 
@@ -183,6 +189,7 @@ class ChangeSync:
             _people_among(
                 each.subject
                 for each in changes
+                # Skip a change of single fields if none of them is an address.
                 if each.mode is not ChangeMode.CHANGE
                 or {*each.set, *each.unset} & {*ADDRESS_CHANNELS}
             )
@@ -290,6 +297,11 @@ def _tenants_among(subjects: Iterable[str]) -> set[str]:
 
 
 def _encode(states: Sequence[SubjectState]) -> str:
+    """Encodes archived subjects for a script.
+
+    Each becomes its key, its fields, and the times of its last and first change in microseconds. A
+    time that does not exist is "0".
+    """
     return json.dumps(
         [
             (
@@ -403,6 +415,19 @@ if ARGV[1] ~= '' then redis.call('HSET', KEYS[2], 'position', 0, 'version', ARGV
 # has another version, or a restored subject has a newer change in the log. ARGV: the version that
 # was read, the next version, the position, the flags ``complete`` and ``archiver``, the entries'
 # ids as JSON, and the restored subjects from ``_encode``.
+#
+# The script has three parts:
+#
+# 1. It deletes the entries from the log. ``note_removal`` lists each subject that an entry has
+#    emptied or erased in the set "emptied" or "forgotten".
+# 2. It writes the restored subjects, and rebuilds their derived keys. ``merging`` is set after
+#    Redis was paired with a different archive. Neither store has the whole history then, so the
+#    two versions are merged, and the archive's counts as newer if it changed after that time.
+#    A suppression that is newer than its last archived change (``unlogged``) is left alone,
+#    unless the archive has a suppression without the narrowing field ``scope``.
+# 3. It stores the position, and ends the wait if the restore is complete and there is no hold.
+#    The key ":settling" delays that for two seconds after a provider's mode was restored, so
+#    that workers read the mode first. ``seen`` is the position that was known before the loss.
 _SETTLE: Final = Script(
     _PRELUDE
     + MERGE_FUNCTIONS
@@ -493,6 +518,10 @@ return settling and 0 or 1
 )
 
 # Defines the Lua function compare, which checks a subject in Redis against its archived state.
+# It returns "replace" if Redis's fields differ, and "forget" if the archive has missed an erasure
+# and must drop the subject's history too. A subject that Redis lacks is left alone, unless it was
+# emptied or erased after its last archived change. Two fields are never archived, and so are not
+# compared: a suppression's ``unreported``, and a cancellation's ``selector``.
 _COMPARE: Final = (
     _PRELUDE
     + """

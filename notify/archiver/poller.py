@@ -47,13 +47,16 @@ class Poll:
 def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:
     """Reads both stores, and pauses sending if Redis has lost data that the archive has.
 
-    Raises ``Unavailable``.
+    ``recent`` is a short-lived cache that saves the SQL query. Raises ``Unavailable``.
     """
     archive = recent.read() if recent else read_pending(stores.database)
     watch = stores.ledger.restore
     page, checked = stores.change_sync.read_command(1), stores.erasures.checked_command()
     partitions = stores.ledger.partitions
     records = Command[int]("XLEN", partitions.home.stream, read_only=True)
+    # The archive has the last value of a counter that is known to be durable in Redis, so a lower
+    # value in Redis proves a loss. ``check`` compares them, and executes the three reads in the
+    # same round trip. After such a loss, ``is_held`` is true until the data has been restored.
     watch.remember_durable(archive.meta.get(COUNTER, 0))
     watch.check(page, checked, records)
     return Poll(

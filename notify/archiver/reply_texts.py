@@ -72,7 +72,11 @@ def reply_jobs(
 
 
 class ReplyRelay:
-    """Publishes a callback for each reply, unless its author's data has been erased meanwhile."""
+    """Publishes a callback for each reply, unless its author's data has been erased meanwhile.
+
+    ``Archiver`` consumes the queue, and uses this class in place of a store: it calls ``create`` to
+    set up the tables, and ``add`` with each batch. ``end`` ends the sequence that a reply answers.
+    """
 
     def __init__(
         self, stores: Stores, metrics: ArchiverMetrics, end: EndSequence | None = None
@@ -91,6 +95,8 @@ class ReplyRelay:
         """
         readable = [*filter(None, items)]
         try:
+            # ``with_tenant`` finds the tenant (customer organization) whose number got the reply.
+            # It gives None for a reply that is to be dropped, because no tenant has that number.
             wanted = [*filter(None, (with_tenant(self._stores, each) for each in readable))]
             forwarded = self._forward(wanted) if wanted else 0
         except (PublishError, Unavailable) as error:
@@ -104,6 +110,8 @@ class ReplyRelay:
         stores = self._stores
         # Archive the records that wait in Redis first, or a reply might be matched to an older SMS.
         move_waiting(stores.stream, stores.database)
+        # Drop the replies whose sender's data was erased after they arrived. If Redis may have lost
+        # an erasure, this raises, and the replies wait for the restore.
         require_all_erasures(stores)
         erased = stores.erasures.times({each.sender_key for each in replies})
         remaining = [

@@ -47,7 +47,12 @@ _LONGEST_PAUSE: Final = 0.25
 
 
 def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
-    """Returns one purge of dead letters for each configured limit."""
+    """Returns one purge of dead letters for each configured limit.
+
+    ``keep`` limits the letters' age, ``keep_less`` their age for one reason or channel, and
+    ``keep_most`` their number. An open letter, which nobody has dealt with, stays for at least
+    ``keep_open`` in any case.
+    """
     open_before = now - timedelta(seconds=settings.keep_open)
     purges = [
         Purge(
@@ -83,6 +88,8 @@ def purge(
             break
     if total:
         log.info("purged", extra=event(letters=total))
+    # The records, and the webhooks which reported that a recipient has answered a sequence (a
+    # series of reminders, for example), are kept for ``keep_sent``.
     records = RecordStore(store)
     before = now - timedelta(seconds=settings.keep_sent)
     if expired := records.purge(before, stop, writers=settings.writers):
@@ -91,6 +98,8 @@ def purge(
     purge_usage(store, Month.of(now).plus(-USAGE_MONTHS).start)
     if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
         log.info("purged", extra=event(inbox_items=items))
+    # The archive also has copies of Redis's temporary data, for a restore. Delete the expired
+    # entries, such as old cancellations, and those of scheduled notifications that were removed.
     if subjects := purge_expired_subjects(store, now, stop) + purge_stopped_send_ats(store, stop):
         log.info("purged", extra=event(facts=subjects))
     for name, keep, purge_before in (

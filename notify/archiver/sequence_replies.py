@@ -55,6 +55,8 @@ def answer_sequences(replies: Sequence[ReplyText], stores: Stores, end: EndSeque
         # Archive the records that wait in Redis, since the latest SMS may be among them.
         with suppress(LedgerUnavailable):
             move_waiting(stores.stream, stores.database)
+        # ``with_tenant`` finds the tenant (customer organization) whose number got the reply. It
+        # gives None for a reply that is to be dropped, because no tenant has that number.
         for each in filter(None, (with_tenant(stores, reply) for reply in replies)):
             answer_sequence(each, stores, end)
     except LedgerUnavailable as error:
@@ -74,15 +76,19 @@ def answer_sequence(reply: ReplyText, stores: Stores, end: EndSequence) -> None:
         return
     is_marked = cache(lambda name: is_marked_secret(stores.settings.templates, name))
 
+    # A reply without a sequence's code answers the latest message to its number. Secret messages,
+    # such as login codes, are skipped in the search for that message.
     def is_secret(record: NotificationRecord) -> bool:
         return record.priority == "urgent" or is_marked(record.template)
 
     if len(plans := _read_plans(ids, stores)) < len(ids):
-        # A plan may be missing because Redis has lost data. This raises if Redis lacks erasures
-        # that the archive has, which is a sign of such a loss.
+        # A plan may be missing because Redis has lost data. One sign of such a loss is that Redis
+        # lacks erasures (of people's data) that the archive has. This then raises, so that the
+        # reply waits for the restore.
         require_all_erasures(stores)
         plans = _read_plans(ids, stores)
     answered = answered_step(reply, messages, plans, is_secret=is_secret, is_complete=is_complete)
+    # A sequence is acknowledged only once, but can still be declined after that.
     if answered is None or (answered.plan.acknowledged and not answered.declines):
         return
     if _is_repeat(reply, plans.values(), stores):
@@ -128,6 +134,8 @@ def _is_repeat(reply: ReplyText, plans: Iterable[SequencePlan], stores: Stores) 
     endings = (each for plan in plans for each in (plan.acknowledged, plan.cancelled) if each)
     if any(each.reply == _short_identity(reply) for each in endings):
         return True
+    # If the reply was forwarded before, Redis has a record of the webhook that carried it to the
+    # application, whose id is derived from the reply.
     return bool(reply.callback and stores.ledger.record(reply_callback_for(reply, None).id))
 
 

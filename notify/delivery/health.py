@@ -58,7 +58,11 @@ class Consuming(Enum):
 
 
 def keeps_consuming(statuses: Sequence[ProviderStatus]) -> bool:
-    """Whether a queue whose providers have these statuses needs no pause."""
+    """Whether a queue whose providers have these statuses needs no pause.
+
+    The queue goes on if a provider is usable, lets urgent sends bypass its open breaker, or sends
+    through the own accounts of tenants (customer organizations), which fail separately.
+    """
     return any(
         each.bypass or each.has_accounts or each.availability is Availability.USABLE
         for each in statuses
@@ -96,6 +100,8 @@ def breaker_result(outcome: Outcome, first_attempt: bool) -> SendResult:
 
 def _strikes_any_route(failure: DeliveryFailure, evidence: FailureKind) -> bool:
     """Whether the failure counts for the whole provider, so that a success on any route ends it."""
+    # Outages and rate limits do not depend on the route, unless the message itself may have
+    # provoked them. Refusals that blame the recipient or the content form one streak per provider.
     is_general = (
         evidence in (FailureKind.OUTAGE, FailureKind.LIMITED) and not failure.may_be_provoked
     )
@@ -107,6 +113,10 @@ class ProviderHealth:
 
     Thread-safe. ``owner`` names this worker; ``lease`` is the seconds after which a trial permit
     expires, and must be longer than any send.
+
+    ``limits`` is the store in Redis. ``report_soon`` is called when failures pile up, to ask for a
+    report before the next regular one. A ``Reservation``, which several methods take, describes one
+    send: its provider, its route, when it began, and how it got past the breaker.
     """
 
     def __init__(
@@ -206,6 +216,8 @@ class ProviderHealth:
         is_evidence = reservation.first_attempt or not refused
         with self._samples_lock:
             sample = self._samples[name]
+            # The breaker judges only sends that began since its state last changed. The others are
+            # counted as late, which is only for the statistics.
             if is_evidence and reservation.breaker_epoch == self.breaker_epoch(name):
                 sample.ok += not failed
                 sample.failed += failed
@@ -244,6 +256,11 @@ class ProviderHealth:
         A second try (an undelivered message, sent through another provider) does not count, because
         a standby provider may get nothing else, and these often go to dead numbers. Nor does a
         message that the provider blocked on purpose, or an attack would be moved to the standby.
+
+        ``overdue`` says that the notification was given up, or has been retried for minutes, so
+        that a rate limit or greylisting no longer counts as brief. ``retry_in`` is the seconds
+        until the retry. With ``used_up_deadline``, the attempt took nearly all of its time, and
+        counts like a timeout.
         """
         if (route := reservation.route) is None or envelope.is_second_try or failure.is_blocked:
             return
@@ -252,6 +269,8 @@ class ProviderHealth:
         if used_up_deadline and evidence is not FailureKind.RECIPIENT:
             evidence = FailureKind.SILENCE
         failed, first_queued = envelope.notification, micros(envelope.retrying_since)
+        # A retry is dated to when the notification's attempts began. A message that always fails
+        # thus does not count against a provider that has sent others since.
         at = reservation.at if reservation.first_attempt else max(0, min(first_queued, now))
         recipient = hash_recipient(failed.channel, failed.recipient)
         due, code = now + round(retry_in * 1e6), failure.code or failure.reason
@@ -262,6 +281,7 @@ class ProviderHealth:
                 of_any_route=of_any_route,
             )
             is_news = len(results.failures) == _MANY_FAILURES
+        # Report early if this may be a new streak, so that other workers avoid the provider too.
         if is_news and evidence is not FailureKind.RECIPIENT and not self.against(route):
             self._report_soon()
 
@@ -276,6 +296,8 @@ class ProviderHealth:
         """
         assert reservation.route is not None
         now, code = self._limits.instant(), failure.code or failure.reason
+        # Only a server error or a timeout is an outage. Any other failure, such as rejected
+        # credentials, counts as a problem of the account.
         is_outage = evidence_of(failure) in (FailureKind.OUTAGE, FailureKind.SILENCE)
         is_brief = is_outage and failure.reason is not Reason.PROVIDER_DENIED
         evidence = FailureKind.OUTAGE if is_brief else FailureKind.ACCOUNT

@@ -30,8 +30,11 @@ class ClaimReads:
     person: Command[Person] | None = None
     tenant: Command[Tenant] | None = None
     subscriptions: Command[dict[str, datetime]] | None = None
+    """When the person subscribed to the topics through which a broadcast has found them."""
     endpoint: Command[EndpointTarget | None] | None = None
+    """The tenant's registered webhook endpoint, if the notification delivers an event to one."""
     history: Command[tuple[dict[str, Any], ...]] | None = None
+    """What earlier passes have recorded about a run (one workflow sent to one person)."""
     category: str | None = None
     """The name of the message's preference category, such as "newsletter"."""
     digest: str | None = None
@@ -53,10 +56,13 @@ def message_reads(message: Notification, stores: Stores) -> ClaimReads:
 
     There are none unless a workflow has made the message for a person, or it has a tenant.
     """
+    # A workflow labels its messages with the hash of the person's id, the category, and the id of
+    # the run or digest that made them.
     labels = InternalLabels(message.labels)
     tenant = stores.tenants.get_command(message.tenant) if message.tenant else None
     if not (key := labels.person):
         return ClaimReads(tenant=tenant)
+    # Categories come from a file and not from Redis. Bring them up to date for the verdict.
     stores.categories.refresh(labels.category)
     return ClaimReads(
         person=stores.people.get_by_key_command(key),
@@ -75,6 +81,7 @@ def subscriptions_read(
     Returns None unless the notification came through topics. ``person`` is the hash of the person's
     id.
     """
+    # ``via`` describes the broadcast (one workflow sent to many people), and ``origin`` parses it.
     if "topics" not in notification.via:
         return None
     return stores.topics.times_command(person, notification.origin.topics)

@@ -20,28 +20,27 @@ class Handled(StrEnum):
     UNKNOWN = "unknown"
     SKIPPED = "skipped"
     ROUTED = "routed"
-    # The next step was published without a send: a wait, a dead letter (the message is given up),
-    # or a copy that is backdated to the time of its lost original.
-    WAITING = "waiting"
-    DELAY = "delay"
-    DEAD = "dead"
-    BACKDATED = "backdated"
+    # The next step was published without a send.
+    WAITING = "waiting"  # The message has gone to a delay queue.
+    DELAY = "delay"  # The same, for a delay that was stored earlier but not known to be published.
+    DEAD = "dead"  # The message is given up, and becomes a dead letter.
+    BACKDATED = "backdated"  # It repeats a lost message, and is queued again with that one's time.
     # Why the message was postponed.
-    NO_PROVIDER = "no provider"
-    THROTTLED = "throttled"
-    RECEIVER_PAUSED = "receiver held"
-    RECEIVER_SLOW = "receiver slow"
-    BUSY = "busy"
+    NO_PROVIDER = "no provider"  # No provider can take it now.
+    THROTTLED = "throttled"  # Its recipient has had too many messages recently.
+    RECEIVER_PAUSED = "receiver held"  # Requests to the webhook's server must wait for a while.
+    RECEIVER_SLOW = "receiver slow"  # The worker has no free slot for a request to that server.
+    BUSY = "busy"  # Another worker has locked its id.
     ON_HOLD = "awaiting consent"  # Redis has lost data, such as opt-outs, and is being restored
-    SHARD_UNAVAILABLE = "shard unavailable"
-    NOT_VERIFIED = "not verified"
+    SHARD_UNAVAILABLE = "shard unavailable"  # The part of the Redis cluster with its id is down.
+    NOT_VERIFIED = "not verified"  # It may be from release 0.1, and cannot be checked yet.
     # A child process has handled the message, because it may have crashed a worker before.
     ALONE = "alone"
     # How a heartbeat (a synthetic message that tests a queue) has ended.
-    SETTLED = "settled"
-    EXPIRED = "expired"
-    DROPPED = "dropped"
-    LATE = "late"
+    SETTLED = "settled"  # It was recorded as sent: the test has passed.
+    EXPIRED = "expired"  # It had expired when the worker got it.
+    DROPPED = "dropped"  # It could not be handled, for example because no provider is usable.
+    LATE = "late"  # The worker had lost its lock on the id before it could record the outcome.
 
 
 def result_of(outcome: Outcome) -> Handled:

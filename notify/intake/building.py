@@ -50,6 +50,8 @@ if TYPE_CHECKING:
     from notify.templates import Templates
     from notify.templates.template import Template
 
+# The channels on which a plain message may name a tenant, the customer organization on whose behalf
+# it is sent: the in-app inbox, and those on which a tenant can have its own account at a provider.
 _WITH_TENANT: Final = (INBOX_CHANNEL, *ACCOUNT_CHANNELS)
 _PASSED_ON: Final = tuple(each.name for each in fields(Notification) if each.name in FIELDS)
 _passed_on_values: Final = attrgetter(*_PASSED_ON)
@@ -63,12 +65,16 @@ def build(
     Without ``settings``, the recipient must be normalised already. Raises ``InvalidNotification``
     (for a variable as ``variables.NAME``), and ``ConfigError`` for an invalid template.
     """
+    # Start with the fields that a request and a notification have in common.
     given = zip(_PASSED_ON, _passed_on_values(request), strict=True)
     values = {name: value for name, value in given if value is not None}
     channel, recipient = request.channel, request.recipient
     if settings is not None and isinstance(channel, str) and isinstance(recipient, str):
         recipient = read_recipient(channel, recipient, settings.texts.default_region)
     values |= {"id": request.id, "channel": channel, "recipient": recipient}
+    # Add the fields of the request's kind: a run, a broadcast (runs for many people), an event (a
+    # webhook to a tenant's registered endpoints), or a plain message. Only a run or a broadcast can
+    # have a ``local_time``, which is a time in each person's own zone.
     language = requested_language(request.language)
     if channel == PERSON:
         values |= run_fields(request, language, settings)
@@ -85,11 +91,14 @@ def build(
             values["labels"] = {**labels, TENANT_LABEL: read_tenant_id(request.tenant)}
     if _is_secret(request, templates) and isinstance(labels := values.get("labels", {}), Mapping):
         values["labels"] = as_secret(labels)
+    # A request that brings its own content is complete now.
     if not request.needs_rendering:
         if request.variables and request.template is None:
             raise InvalidNotification("variables", "need a template")
         mime = request.mime and storable(request.mime)
         return Notification(**values, mime=mime).for_request(request.mime_hash)
+    # Otherwise the template supplies the content. ``is_for_program`` says whether a webhook
+    # certainly goes to a program, as opposed to a chat.
     values |= _render(request, templates, language, is_for_program(channel, recipient, settings))
     assert templates is not None
     if isinstance(labels := values.get("labels", {}), Mapping):
@@ -147,6 +156,8 @@ def _render(
     if request.variables_as_text:
         variables |= template.read({k: v for k, v in variables.items() if isinstance(v, str)})
     if request.send_at is not None:
+        # A ``local_time`` is scheduled for when it arrives in the world's earliest time zone, so
+        # ``send_at`` shows that time of day in ``FIRST_ZONE``.
         tz = zone(request.zone) if request.zone else FIRST_ZONE if request.local_time else UTC
         variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
     if request.channel == PERSON:
@@ -215,8 +226,9 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     elif notification.tenant is not None and not _may_have_tenant(notification):
         raise InvalidNotification("tenant", f"is not used by channel {notification.channel}")
     prepared = prepare_sms(notification, settings)
-    # Check the providers' size limits. An application's own configuration lists no providers, so in
-    # that case the worker is the first to check them.
+    # Check the providers' size limits, for a plain message or one that a run has produced. An
+    # application's own configuration lists no providers, so in that case the worker is the first to
+    # check them.
     if prepared.kind in (Kind.PLAIN, Kind.MESSAGE):
         check_fits(channel.providers, prepared)
     return prepared
@@ -236,6 +248,7 @@ def _within_size(notification: Notification, limit: int) -> Notification:
 
 
 def _may_have_tenant(message: Notification) -> bool:
+    # On any channel: a run's message, an event, and an event's delivery to one endpoint.
     of_tenants = (Kind.MESSAGE, Kind.EVENT, Kind.DELIVERY)
     return message.channel in _WITH_TENANT or message.kind in of_tenants
 

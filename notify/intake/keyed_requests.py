@@ -35,7 +35,9 @@ def submit_request(
 ) -> Submission:
     """Calls ``accepting.submit`` with this process's settings and templates.
 
-    It contacts no server, but rendering a template can be slow.
+    It contacts no server, but rendering a template can be slow. ``trace`` is the request's W3C
+    ``traceparent`` header. ``written_at`` is when the caller created the request, if it has waited
+    since then, as in an outbox.
     """
     return submit(
         request, key, services.settings, services.templates, services.schedules, trace, written_at
@@ -57,6 +59,7 @@ def accept_requests(
     """
     valid = record_refusals(services, key, submissions)
     publishing = partial(publish, services, key.name if rate_limited else None)
+    # This store in Redis has the keys' rate limits, and the accepted ids, which reveal repeats.
     admissions = services.stores.admissions
     return valid, accept(
         submissions, key, admissions, publishing, services.schedules, rate_limited=rate_limited
@@ -110,10 +113,14 @@ def _read_tenants(stores: Stores, ids: Collection[str]) -> dict[str, Tenant | Le
     """Returns each tenant, or the reason why it cannot be known now."""
     reads = {id: stores.tenants.get_command(id) for id in ids}
     try:
+        # After a failure, Redis counts as unavailable until a background test succeeds. Do not make
+        # each request wait for a timeout meanwhile.
         if not stores.admissions.available:
             raise LedgerUnavailable("Redis is not available, so the tenant is not known")
         stores.redis.execute(*reads.values())
         missing = {id for id, read in reads.items() if not read.reply.stored}
+        # While Redis has lost data and awaits its restore, a missing tenant may well exist. It is
+        # then reported as unavailable instead of unknown.
         lost = missing if missing and stores.ledger.restore.state().waiting else ()
     except LedgerUnavailable as error:
         return dict.fromkeys(ids, error)

@@ -97,6 +97,7 @@ class Reads:
     def __init__(self, run: Notification, stores: Stores, *, is_new: bool) -> None:
         self.person_read = stores.people.get_command(run.recipient)
         self.tenant_read = stores.tenants.get_command(run.tenant) if run.tenant else None
+        # A tenant (a customer organization) may have its own wording for the workflow's texts.
         self.wording_read = (
             stores.wording.get_command(run.tenant, run.template or "") if run.tenant else None
         )
@@ -141,7 +142,11 @@ class Plan(NamedTuple):
 
 
 class Router:
-    """Evaluates runs, digests and broadcasts, and publishes their children. Thread-safe."""
+    """Evaluates runs, digests and broadcasts, and publishes their children. Thread-safe.
+
+    The children are a run's or a digest's messages, and a broadcast's runs. ``now`` replaces the
+    clock. With ``for_preview``, the router stores no versions of templates in Redis.
+    """
 
     def __init__(
         self,
@@ -214,6 +219,9 @@ class Router:
             if envelope.kind is Kind.BROADCAST:
                 return self._fan_out(envelope), ()
             evaluation = self.begin(envelope, reads, events)
+            # First come the checks that can delay or end the whole run: a send time in the person's
+            # zone that is still ahead, or that the scheduler has missed, and the workflow's limit
+            # on how often one person gets it.
             if waiting := until_local_time(evaluation):
                 return waiting, events
             if (missed := too_late(evaluation)) and self._would_send(evaluation):
@@ -222,14 +230,19 @@ class Router:
                 return refusal, events
             # A digest skips the ``always`` messages, because each of its items has sent them.
             if evaluation.run.kind is not Kind.DIGEST:
+                # A run that belongs to a sequence (a series of timed runs) waits for the earlier
+                # ones.
                 is_new = evaluation.workflow.always and not evaluation.state.messages
                 if is_new and (held := until_its_turn(evaluation, self._stores, for_always=True)):
                     return held, events
                 self._send_always(evaluation)
+            # Let the run join a digest, or load a digest's items. None means that the steps follow.
+            # ``NO_DIGEST`` means that the conditions have chosen no digest for this run.
             outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
             if evaluation.state.digest == NO_DIGEST:
                 _apply_lifetime(evaluation)
             outcome = outcome or self._take_steps(evaluation)
+            # Update the run's share of the frequency limit, which it frees if it has sent nothing.
             has_ended = not isinstance(outcome, Waiting)
             self._frequency.settle(evaluation, self._retention, has_ended=has_ended)
         # This error comes from a digest's condition. ``route`` handles those in steps' conditions.
@@ -351,6 +364,7 @@ class Router:
         # Validate ``to``, since another program may have published the run over AMQP unchecked.
         if run.to:
             to = read_to(run.to, self.settings.texts.default_region)
+            # If ``to`` gives another phone for SMS, the stored WhatsApp number may be outdated.
             has_other_phone = "whatsapp" not in to and person.leaves_whatsapp(to.get("sms"))
             person = person.overlaid(to)
         evaluation = Evaluation(
@@ -360,8 +374,11 @@ class Router:
             tenant=reads.tenant,
             template=template,
             workflow=workflow,
+            # ``template`` is the newest version, and this is the one that validated the run.
             accepted=[run.template_version],
             category=categories.get(workflow.category),
+            # A category that the current files no longer name for this workflow counts as optional,
+            # so that the person's opt-out applies.
             is_demoted=workflow.category != self.workflows.last_category(run.template),
             state=reads.state,
             now=self._now(),
@@ -421,6 +438,7 @@ class Router:
                 return
             if built := self._try_to_build(evaluation, step):
                 self._fix(evaluation, always=step)
+                # Redis has other ``always`` messages already, which must be built instead.
                 if evaluation.state.always != step:
                     built = None
                 break
@@ -432,6 +450,7 @@ class Router:
         if evaluation.digest and self._keep_steps_with_content(evaluation):
             self._read_suppressions(evaluation)
         (states, flooded), reach = self._resume(evaluation), self._reach(evaluation)
+        # A digest ends here if all its items have been read or are no longer wanted.
         if evaluation.emptied:
             is_read = evaluation.emptied is Reason.ALREADY_READ
             cause = Cause.ALL_READ if is_read else Cause.ALL_UNWANTED
@@ -456,19 +475,26 @@ class Router:
                     condition_errors=evaluation.condition_errors,
                 )
             )
+            # ``route`` needs the result of a step's condition. While Redis is being restored, the
+            # data that the condition tests may be missing, so the run waits.
             if isinstance(action, Ask):
                 if evaluation.restoring:
                     return Waiting(evaluation.now)
                 decide_step(evaluation, action.number, self.renderer)
                 reach |= exclusions(evaluation)
                 continue
+            # The run waits or ends.
             if not isinstance(action, Send):
                 evaluation.record(*events)
                 return action
+            # A step is to be sent. Before its first step, a run of a sequence waits for the earlier
+            # runs.
             if not evaluation.state.steps and (
                 held := until_its_turn(evaluation, self._stores, for_always=False)
             ):
                 return held
+            # Make the step, with the history events that explain it, such as the items that a
+            # digest leaves out. Then build its messages, fix it, and publish them.
             if evaluation.left_out:
                 events = [*events, *left_out_notes(evaluation.left_out)]
             planned = evaluation.workflow.steps[action.number]
@@ -554,6 +580,7 @@ class Router:
         always: FixedStep | None = None,
         step: FixedStep | None = None,
     ) -> None:
+        """Stores a step or the ``always`` messages, and adopts the state that Redis then has."""
         evaluation.state = self._runs.fix(
             evaluation.run.id,
             evaluation.state,
@@ -612,7 +639,10 @@ class Router:
         evaluation.record(*filter(None, map(evaluation.unfit_texts.get, step.messages)))
 
     def _publish(self, notifications: Iterable[Notification], moved: bool = False) -> None:
-        """Publishes notifications to their work queues, and waits for RabbitMQ's confirms."""
+        """Publishes notifications to their work queues, and waits for RabbitMQ's confirms.
+
+        ``moved`` says that their parent was moved to the bulk queues, to be fair to other senders.
+        """
         now = self._now()
         for notification in notifications:
             envelope = Envelope(notification=notification, first_queued=now, moved=moved)

@@ -115,8 +115,14 @@ def judge_run(run: RunFacts) -> Judgment:
 
     A digest takes the steps of its items, so an item is judged by its digest's messages.
     """
+    # ``stepping`` is whichever took the steps: the run, or the digest that it has joined. The state
+    # ``routed`` means that a run has finished its own work.
     has_joined = run.own.state is State.ROUTED
     stepping = _while_it_had(run.own.id, run.digest) if run.digest and has_joined else run
+    # Choose the evidence. ``counted`` are the messages that decide the result, and ``passed`` the
+    # events of the channels that were skipped, for example for lack of an address. A channel that a
+    # condition or the request has excluded is ignored. The ``always`` channels count only if the
+    # steps leave nothing to judge by.
     always, counted = _messages(run, always=True), _messages(stepping, always=False)
     blocked = [e for e in passed_channels(stepping.history) if e.cause not in EXCLUDING_CAUSES]
     passed = [each for each in blocked if each.step != ALWAYS]
@@ -124,15 +130,20 @@ def judge_run(run: RunFacts) -> Judgment:
         counted = [*counted, *always]
     if not counted:
         passed = passed or blocked
+    # Decide. If the records are gone, a final result that was stored earlier stands.
     result, cause = _result(run.own, stepping, counted, passed)
     if result is None and run.stored[0] is not Result.PENDING:
         result, cause = run.stored
 
+    # Collect the concerns. A failed ``always`` message is one whatever the result, unless it was
+    # held back on purpose. A step's failed message is one only if the person may have been missed.
     dead = (each for each in always if each.state in (State.FAILED, State.UNKNOWN))
     concerns = [each.id for each in dead if each.reason not in INTENDED_REASONS]
     failed = [stepping.own.id] if stepping.own.has_failed else []
     if result in (Result.MISSED, Result.UNKNOWN, None):
         failed += (each.id for each in counted if each.has_failed)
+    # Unless it was cancelled or erased, the run or digest is itself a concern if no failed message
+    # explains the result, a receipt is missing, or one of its messages could not be built.
     if stepping.own.stopped_by not in _WITHDRAWN:
         if result in (Result.MISSED, Result.UNKNOWN) and (not failed or cause == NOT_CONFIRMED):
             failed.append(stepping.own.id)
@@ -163,6 +174,10 @@ def _result(
     messages: Sequence[MemberStatus],
     passed: Sequence[HistoryEvent],
 ) -> tuple[Result | None, str | None]:
+    """Returns the result and its cause, from the first rule that applies.
+
+    ``run`` is the run's own status. The other arguments are as chosen in ``judge_run``.
+    """
     if run.state in _UNFINISHED:
         return Result.PENDING, None
     own, causes = stepping.own, {each.cause for each in stepping.history}
@@ -171,10 +186,12 @@ def _result(
     states = {each.state for each in messages}
     if own.state in _UNFINISHED or states & _UNFINISHED:
         return Result.PENDING, None
+    # A state of None means that the record is gone, so only an erasure still gives a result.
     if own.reason == Reason.ERASED and None in states:
         return Result.NOT_WANTED, Reason.ERASED
     if own.state is None or None in states:
         return None, None
+    # A message that was sent and has not arrived still lacks the receipt that its step waited for.
     if State.SENT in states:
         return Result.UNKNOWN, NOT_CONFIRMED
     if State.UNKNOWN in (own.state, *states):
@@ -182,6 +199,7 @@ def _result(
     for each in (own, *messages[-1:]):
         if each.stopped_by in _WITHDRAWN:
             return Result.NOT_WANTED, each.stopped_by
+    # The digest has stopped, because none of its items was wanted any longer.
     if Cause.ALL_UNWANTED in causes:
         return Result.NOT_WANTED, Reason.CANCELLED
     return _unreached(own, messages, passed)
@@ -193,18 +211,23 @@ def _unreached(
     """Tells ``missed`` from ``not_wanted`` for a run of which certainly nothing has arrived."""
     if any(each.state is State.SKIPPED and not each.reason for each in (own, *messages)):
         return None, None  # Only the archive keeps the reason.
+    # A message has failed, and was not stopped on purpose.
     if failed := [each for each in messages if not each.stopped_by]:
         last = failed[-1]
         return Result.MISSED, Cause.UNDELIVERED if last.state is State.UNDELIVERED else last.reason
     if own.stopped_by not in (None, Reason.OPTED_OUT):
         return Result.NOT_WANTED, own.stopped_by
+    # No message has failed. Faults come before choices: the run's own failure, a required message
+    # to a blocked address, or a message that could not be built.
     obstacles = [each.cause for each in passed]
     if own.has_failed and own.reason != Reason.UNREACHABLE:
         return Result.MISSED, own.reason
     if fault := next((each for each in obstacles if each in (Cause.BLOCKED, Cause.INVALID)), None):
         return Result.MISSED, fault
+    # All messages were stopped on purpose.
     if messages:
         return Result.NOT_WANTED, messages[-1].stopped_by
+    # There was no message at all. Tell an unreachable person from one who has opted out.
     if own.has_failed:
         return Result.MISSED, Cause.NO_ADDRESS if Cause.NO_ADDRESS in obstacles else own.reason
     if choice := own.stopped_by or next(filter(None, map(_EXCLUSIONS.get, obstacles)), None):

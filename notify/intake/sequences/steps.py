@@ -47,6 +47,9 @@ class StepBuilder:
 
     ``key`` is the caller's API key, and None for an operator. Methods raise ``InvalidNotification``
     and ``NotAllowed``, which name the step, and ``ConfigError``.
+
+    ``scheduler`` builds the schedule for a step that is due later. ``trace`` is the request's W3C
+    ``traceparent`` header.
     """
 
     request: SequenceRequest
@@ -64,9 +67,13 @@ class StepBuilder:
         request = self.request
         file = load_sequence(self.settings.directory, request.sequence)
         check_roles(request, file)
+        # Collect what each step's time depends on. A step counts from the start or, if its ``of``
+        # names a variable of the request, from the date or time in that variable: its anchor.
         facts, anchors = [], dict[str, date | datetime]()
         for step in file.steps:
             template = self._template(step.name, step.workflow)
+            # A step goes to a topic, to the person whom the request has given for the step's role,
+            # or else to the sequence's own person.
             id = None if step.topic else request.roles[step.role] if step.role else request.person
             priority = step.priority or request.priority or self._default_priority
             facts.append(
@@ -109,6 +116,8 @@ class StepBuilder:
                 if step.topic and "broadcast" not in self.key.scopes:
                     raise NotAllowed("topic: the key needs the scope broadcast")
                 request = authorize(request, self.key, self.settings)
+            # A step to somebody else is labelled with the sequence's own person, so that erasing
+            # that person's data covers the step too.
             about = {} if step.person == plan.person else {ABOUT_LABEL: plan.person}
             request = replace(request, labels={**request.labels, SEQUENCE_LABEL: plan.id, **about})
             submission = submit_authorized(
@@ -135,6 +144,7 @@ class StepBuilder:
             }
         if step.person == plan.person:
             own |= {name: getattr(request, name) for name in ("to", "language", "recipient_name")}
+        # An overdue step was already too late when the sequence began, and is not scheduled.
         is_later = step.at > plan.started_at and not step.overdue
         return SendRequest(
             id=id,
@@ -159,6 +169,8 @@ class StepBuilder:
             template = self.templates.get(step.workflow)
         except (ConfigError, InvalidNotification):  # Building the step reports that.
             return {}
+        # Besides the request's variables, Notify offers the step's planned time, and the code and
+        # the link with which a recipient can acknowledge the sequence and so end it.
         values = template.read(occurrence_variables(template, step.at, step.at.tzinfo or UTC))
         values |= {**self.request.variables, ACKNOWLEDGE_CODE: plan.code}
         if declared := template.variables.get(ACKNOWLEDGE_URL):

@@ -34,12 +34,17 @@ def copy_archive(source: Database, target: Database, on_progress: OnProgress) ->
     target.create()
     with source.snapshot() as reading, target.writing() as writing:
         disable_timeouts(writing)
+        # Refuse a source whose schema this release does not know fully: data would be left behind.
         check_version(reading)
         additions.check_all_known(reading)
         _check_empty(writing)
+        # Make the target ready for the source's rows. ``create`` has written rows to ``meta``,
+        # which the source's replace. It has not made the obsolete tables from release 0.1, which a
+        # source may have kept.
         writing.execute(delete(META))
         for table in kept_tables(reading).values():
             table.create(writing, checkfirst=True)
+        # Copy the rows and the counters of row numbers, and check the totals before the commit.
         copied = {
             table.name: _copy_table(reading, writing, table, on_progress)
             for table in _tables(reading)

@@ -150,6 +150,10 @@ class Database:
                 self._engine = _sqlite_engine(self.url)
             self._writer = self._engine.execution_options(**{_WRITES: True})
             self._single = self._engine.execution_options(**{_SINGLE: True})
+        # Two parts of the configuration that the stores need when they save results.
+        # ``subscriptions`` says which events each application wants as a webhook. ``sharing`` names
+        # the providers that use the same vendor account, whose delivery receipts may arrive at one
+        # URL.
         self.subscriptions: Subscriptions = (
             source.subscriptions if isinstance(source, Database) else Subscriptions()
         )
@@ -335,6 +339,8 @@ def disable_timeouts(connection: Connection) -> None:
     if connection.dialect.name == "postgresql":
         connection.exec_driver_sql(_NO_TIMEOUTS)
         driver: Any = connection.connection.driver_connection
+        # The connection is a ``WatchedConnection``; this stops it from giving up on a silent
+        # server.
         driver.is_patient = True
 
 
@@ -478,6 +484,7 @@ def _connect(url: str, arguments: Sequence[Any], options: Mapping[str, Any]) -> 
 
     files = tls_files(**{key: options.get(key) for key in ("sslrootcert", "sslcert", "sslkey")})
 
+    # ``current`` is the URL with the present password, whose file may have changed since the start.
     def log_in(current: str) -> WatchedConnection:
         rotated = {} if current == url else {"password": make_url(current).password}
         return files.call(
@@ -486,6 +493,8 @@ def _connect(url: str, arguments: Sequence[Any], options: Mapping[str, Any]) -> 
         )
 
     connection = rotating(url).call(log_in, may_be_refusal)
+    # If the server falls silent, the connection opens another one, and asks there whether its
+    # server process (``backend``) is still working.
     connection.another = lambda: _connect(url, arguments, options)
     return connection
 
@@ -526,9 +535,11 @@ def _sqlite_engine(url: URL) -> Engine:
     # A database in memory has one connection per thread, and no pool to size.
     pool = {"max_overflow": _MAX_OVERFLOW} if path else {}
     engine = create_engine(url, hide_parameters=True, **pool)
+    # Make SQLAlchemy write index hints for SQLite too.
     write_hints(engine)
     if path:
         path.parent.mkdir(parents=True, exist_ok=True)
+        # Reconnect if the file is replaced, as by the restore of a backup.
         follow_replacement(engine, path)
         event.listen(engine, "do_connect", lambda *_: _keep_private(path))
     event.listen(engine, "connect", _configure_sqlite)

@@ -55,7 +55,9 @@ end
 """
 
 # Stores or deletes an account, unless it has changed since the caller read it. Returns a result of
-# ``AccountStore.write``, or "restoring" while Redis waits for lost data to be restored.
+# ``AccountStore.write``, or "restoring" while Redis waits for lost data to be restored. ``change``
+# and ``forget`` both write the tenant and log that; ``forget`` also erases its earlier history. The
+# tenant's numbers are taken out of the index before the write, and indexed again after it.
 # KEYS: the change log, the restore state, the tenant, and the health of its accounts.
 # ARGV: the prefix, the tenant's id, the provider, the change's author, the encrypted values that
 # the caller has read, and the new account as JSON.
@@ -122,6 +124,16 @@ return false
 # KEYS: the tenant, and the health of its accounts.
 # ARGV: the provider, the ``changed_at`` of the account with which the caller has sent, and the
 # time.
+#
+# The health has these fields:
+#
+#     failures      the number of failures in a row
+#     since         when that number reached ``FAILURES_IN_A_ROW``, so that the account is failing
+#     trial_at      when the next trial send is due; the breaker is open while this is set
+#     open_for      the seconds between trials, which double when a trial meets an outage
+#     refusing      whether the last failure was a refusal, as opposed to an outage
+#     reported      whether the application has been told that the account is failing
+#     slowed_until  until when the account counts as slowed down
 _HEALTH: Final = f"""
 local provider, now = ARGV[1], tonumber(ARGV[3])
 local stored = redis.call('HGET', KEYS[1], '{ACCOUNT_FIELD}' .. provider)
@@ -280,7 +292,7 @@ class AccountStore:
         self._run(_SLOW_DOWN, tenant, account)
 
     def mark_reported(self, tenant: str, account: StoredAccount, since: int) -> None:
-        """Records that the failure which began at ``since`` has been reported."""
+        """Records that the failure which began at ``since`` was reported to the application."""
         self._run(_MARK_REPORTED, tenant, account, since)
 
     def _run(self, script: Script, tenant: str, account: StoredAccount, *arguments: Any) -> Any:

@@ -183,6 +183,7 @@ class PersonStore:
         """
         changed, after = self._update_command(update, by), self._get_command(update.key, update.id)
         self._replication.confirm(self._prefix, changed, after)
+        # The script's reply has three flags, in the order of the fields of ``Imported``.
         return replace(after.reply, whatsapp_removed=bool(changed.reply[2]))
 
     def update_many(
@@ -246,6 +247,7 @@ class PersonStore:
 
         ``history`` is the person's logged changes, in which those devices are found.
         """
+        # A device's field is "d:" and the hash of its address.
         names = {name for each in history for name in each.set if name.startswith("d:")}
         if hashes := sorted(name.removeprefix("d:") for name in names):
             erased = self._command(scripts.ERASE_FORMER_DEVICES, key, by, *hashes)
@@ -259,6 +261,12 @@ class PersonStore:
     def _update_command(
         self, update: PersonUpdate, by: str, opt_outs: str = ""
     ) -> Command[list[int]]:
+        """Returns the call of the script ``UPDATE``.
+
+        ``opt_outs`` is "keep" to leave stored opt-outs in place, "" to let the update end them, or
+        "count" for a dry run. The script's reply is empty if the person would have too many
+        properties.
+        """
         limits = DEVICE_LIFETIME // timedelta(microseconds=1), MAX_DEVICES
         arguments = update.action, *limits, _encode(update, opt_outs)
         command = self._command(scripts.UPDATE, update.key, by, *arguments)
@@ -302,6 +310,11 @@ def read_preference(name: str, value: str) -> Preference:
 
 
 def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str, str]) -> Person:
+    """Parses a person's Redis hash, with only the devices renewed after ``renewed_after``.
+
+    A field's prefix gives its type: "p:" is a preference, "t:" a preference for one tenant
+    (customer organization), "x:" a property, and "d:" a push device.
+    """
     devices, preferences, for_tenants, properties = [], [], [], {}
     for name, value in sorted(fields.items()):
         if name.startswith("p:"):

@@ -48,11 +48,15 @@ class SuppressionEdit:
     """
 
     def __init__(self, request: "EditRequest[Any]", reply: Sequence[Any]) -> None:
+        # ``reply`` is from the script ``READ``. The write is refused unless Redis still has the
+        # same ``fingerprint``. ``restoring`` says that Redis has lost data, and awaits its restore.
         self.fingerprint, now, restoring, flat, marks = reply
         self.channel, self.key = request.channel, request.key
         self.now: datetime = instant(now)
         self.fields: dict[str, str] = dict(zip(flat[::2], flat[1::2], strict=True))
         self.marks: dict[str, str | None] = dict(zip(request.marks, marks, strict=True))
+        # Whether a disabled webhook endpoint has yet to be reported. The flag is stored in the
+        # hash, but is kept out of the change log.
         self.unreported = self.fields.pop("unreported", None) is not None
         self.unless_renewed_after: int | None = None
         """If set, nothing is written if the recipient is a push device that was registered again.
@@ -71,6 +75,8 @@ class SuppressionEdit:
         """Adds a cause, and returns whether it blocks sends that no earlier cause covered."""
         before = self.causes
         same = next((each for each in before if each.name == cause.name), None)
+        # A cause that is stored already is written again only for a later opt-out, such as a new
+        # STOP.
         if same is None or (cause.opted_out_at or self.now) > (same.opted_out_at or self.now):
             author = {"api": f"api:{comment}", "operator": comment}.get(cause.source, cause.source)
             entry = entry_of(self.channel, cause, recipient, comment)
@@ -105,8 +111,11 @@ class SuppressionEdit:
         the archive may have a history to erase.
         """
         erased = {"recipient": ERASED, "by": ""}
+        # A protected cause is an opt-out or a complaint. It has an ``origin`` if it was imported,
+        # or comes from an old release.
         if any(each.protected and each.origin for each in self.causes):
-            # In an entry that 0.7 or earlier has stored, only the comment may show an opt-out.
+            # In an entry that 0.7 or earlier has stored, only the comment may show an opt-out. So
+            # that the opt-out survives the comment, write each cause as a field of its own.
             stored = without_causes(self.channel, self.fields, ())
             erased = {name: v for name, v in stored.items() if name not in self.fields} | erased
         self._log(ERASED, by, ChangeMode.FORGET, set=erased, keep=_KEPT_IN_ERASURE)
@@ -120,12 +129,19 @@ class SuppressionEdit:
         return json.dumps((changes, fields, marks), ensure_ascii=False)
 
     def _log(self, action: str, by: str, mode: ChangeMode, **fields: Any) -> None:
+        """Adds an entry for the change log, and applies it to ``self.fields``.
+
+        ``mode`` says how: SUPPRESS adds the causes in ``set``, CHANGE writes ``set`` and deletes
+        ``unset``, REPLACE leaves only ``set``, and FORGET also leaves the fields that begin with a
+        text in ``keep``.
+        """
         subject = suppression_subject(self.channel, self.key)
         notes: dict[str, Any] = {"subject": subject, "entry": "", "action": action, "by": by}
         self.changes.append(change := Change(at=self.now, mode=mode, **notes, **fields))
         self.fields = apply_change(self.fields, change)
 
     def _require_restored(self) -> None:
+        """Raises during a restore, because the cause to lift may be among the lost data."""
         if self._is_restoring:
             raise LedgerUnavailable(_RESTORING)
 
@@ -148,6 +164,9 @@ class SuppressionEditor:
     """Runs each ``EditRequest`` against Redis.
 
     Thread-safe. Methods raise ``LedgerUnavailable`` if Redis fails.
+
+    ``replicas`` is the number of replicas that must acknowledge a write; None means one, if the
+    server has any. ``clock`` (epoch seconds) replaces Redis's clock.
     """
 
     def __init__(
@@ -164,7 +183,11 @@ class SuppressionEditor:
         self._clock = clock
 
     def keys(self, channel: str, key: str) -> tuple[str, ...]:
-        """Returns the six keys that the scripts in ``suppression_scripts`` expect first."""
+        """Returns the six keys that the scripts in ``suppression_scripts`` expect first.
+
+        They are the suppression and the channel's index of suppressions, the recipient's count of
+        failures in a row and the channel's index of those, the change log, and the restore's state.
+        """
         entries, streaks = f"{self._prefix}:b:{channel}", f"{self._prefix}:f:{channel}"
         changes = log_key(self._prefix), state_key(self._prefix)
         return f"{entries}:{key}", entries, f"{streaks}:{key}", streaks, *changes

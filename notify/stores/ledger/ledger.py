@@ -66,12 +66,19 @@ class Ledger(
         max_backlog: int = 0,
     ) -> None:
         super().__init__(redis, prefix, replicas, max_backlog)
+        # The progress of each run, which is one workflow sent to one person.
         self.runs = Runs(redis, prefix=prefix, replicas=replicas)
+        # Shrinks the records of finished notifications, to save memory.
         self.compaction = Compaction(redis, prefix=prefix)
+        # Lets lookups find the notifications that wait before their first attempt.
         self.throttled = WaitNotes(redis, prefix=prefix)
+        # Copies of sent messages, to resend through another provider if they are undelivered.
         self.second_tries = SecondTries(self.partitions)
+        # The time of each number's newest login code, so that no older code is resent.
         self.latest_codes = LatestCodes(prefix)
+        # Counts a person's recent runs, for a workflow's frequency limit.
         self.places = Places(redis, prefix=prefix)
+        # Counters that the SQL archive also has, so that a lower value in Redis proves a loss.
         self.counters = DurableCounters(self.partitions)
         self._replicas = replicas
         self._needs = ServerNeeds(file=durability == "disk", known_policy=not assume_noeviction)
@@ -82,6 +89,8 @@ class Ledger(
         A message that is older than the marker may have lost its record. So this is called when
         RabbitMQ's queues are declared, because no notification can be older than the queues.
         """
+        # A single Redis is one partition, and a cluster has several. With a cluster, the main Redis
+        # has a marker too, which this check creates.
         if self.partitions.cluster:
             self._redis.execute(self._check_home())
         errors = []

@@ -68,7 +68,9 @@ class Partition:
         self.prefix = prefix
         self.marker = f"{prefix}:marker"
         self.stream = f"{prefix}:{scripts.STREAM}"
+        # A scratch key, for writes that only test the server or its replicas.
         self.probe = f"{prefix}:probe"
+        # A hash of workers' reports, which shows whether a restart of Redis may have lost claims.
         self.workers = f"{prefix}:{scripts.WORKERS}"
         self.steps_seen = 0
         self._seen_at = 0.0
@@ -114,6 +116,9 @@ class Partitions:
     With ``at_home``, the main Redis is the only partition even if there is a cluster. The first use
     of a cluster fails if the ledger is still on the main Redis or is being moved. ``moving`` skips
     that check, for the move itself.
+
+    ``replicas`` is the number of replicas that must acknowledge a write in ``replicate`` and
+    ``confirm``. None means one, if the server has any.
     """
 
     def __init__(
@@ -199,6 +204,9 @@ class Partitions:
         has replied, and each server waits for its own replicas.
         """
         lack: LedgerUnavailable | None = None
+        # The commands with a ``place`` go to their shard first. ``lacking`` is the number of
+        # acknowledgements that are missing. If the partition has moved to another shard, the
+        # commands are repeated there only if none of them has had a reply.
         if self.cluster and (own := [each for each in commands if each.place]):
             self._verify()
             lacking = self.cluster.on_primary(
@@ -242,6 +250,7 @@ class Partitions:
         return self.cluster.on_primary(partition.place, translating, may_repeat=lambda: True)
 
     def replication(self, server: SharedRedis) -> Replication:
+        """Returns the object that executes commands on a server and waits for its replicas."""
         return self._replications.get(server) or self._replications.setdefault(
             server, Replication(server, self._replicas)
         )
@@ -282,6 +291,7 @@ class Partitions:
                 ]
 
     def _verify(self) -> None:
+        """Checks once that the ledger is neither on the main Redis nor being moved."""
         if not self._verified:
             self._redis.run(scripts.READ_HOME, [self.home.marker])
             self._verified = True

@@ -192,7 +192,10 @@ end
 """
 """Lua functions for the hash of ``worker_notes``."""
 
-# The Lua variables and functions that the scripts on records share.
+# The Lua variables and functions that the scripts on records share. ``count_step`` increments the
+# marker's count. If the marker was missing, or its count is below what the caller has seen, keys
+# were lost: the count then jumps past the caller's, and INTACT_SINCE becomes the present time.
+# ``refuse_if_closed`` fails if the partition is on another server, or is being moved there.
 _PRELUDE: Final = """
 local key, marker = KEYS[1], KEYS[2]
 local function now_ms()
@@ -291,6 +294,32 @@ def _group_script(body: str) -> GroupScript:
 # have that hash, so there the argument ``highest_seen`` says whether sending is on hold. Each
 # call's own keys: the record, and the two keys of the API's note.
 # ARGV: see ``ClaimSteps.claim``.
+#
+# With ``may_wait``, no claim is granted while sending is on hold, so that nothing goes to people
+# whose opt-outs Redis has lost.
+#
+# A *doubt* arises if RabbitMQ has redelivered the message, and Redis may have lost an earlier claim
+# of it: the message may then have been sent. ``withhold`` records such an attempt as unknown, or
+# answers "busy" while it is undecided whether a restart has lost claims. ``pinned`` is the provider
+# that the attempt had to use, if known. The third time that CLAIM records an attempt as unknown, a
+# message that would be resent is given up as "poison", because it may be what kills the workers.
+#
+# The function ``claim`` takes these cases in order:
+#
+#     no record         Grant the first claim.
+#     sent              Answer "duplicate", or "conflict" for other content. The exception is a
+#                       second try through another provider: generation 2 is granted while RECORD's
+#                       copy of the message exists. ``sent[5]`` is the time of the first send.
+#     recovered         ``notify recover`` has ended the record, and the request was repeated. The
+#                       repeat must carry the original's time ("accepted earlier" asks for that).
+#                       If the original was lost, the repeat gets the next generation.
+#     older or other    Answer "stale" for an earlier generation or an earlier content, and
+#                       "conflict" for unrelated content.
+#     sending           Renew the caller's own claim, or take over a released or withheld one.
+#                       Otherwise answer "busy" until the lease ends, and then record the attempt as
+#                       unknown.
+#     the next attempt  Grant it. The same goes for a later generation.
+#     any other copy    Return the next step if it is still unpublished, and otherwise "stale".
 CLAIM: Final = _group_script(
     WATCH_FUNCTIONS
     + RESTART_FUNCTIONS
@@ -515,7 +544,9 @@ end)
 #
 # Shared keys: the marker, and the stream to the archiver (see ``stream``). Each call's own key: the
 # record.
-# ARGV: see ``OutcomeSteps._record``.
+# ARGV: see ``OutcomeSteps._record``. ``before_time`` and ``after_time`` are the parts of a sent
+# record's string around its time. ``entry`` is the result for the stream, or empty. ``second_try``
+# is empty, or a lifetime and a copy of the message, to be resent if it is reported as undelivered.
 RECORD: Final = _group_script("""
 local stream, retention, max_backlog, steps_seen = KEYS[2], unpack(ARGV, 1, 3)
 local now = string.format('%.0f', now_ms())
@@ -615,6 +646,10 @@ return unpublished and 1 or 0
 # Writes the final state that ``notify recover`` has chosen, and returns 1. Returns 0 instead if the
 # record has changed since it was read.
 # KEYS: the record, the note's two keys, and the stream
+# ARGV: ``seen`` is "generation|attempt|time" of the record as it was read, or empty if there was
+# none. ``ending`` is the middle of a finished record's string, from its time on. It is empty for a
+# failure, which is stored as a hash with ``fields``. ``attempts`` is the history, ``entry`` the
+# result for the stream, if any, and ``kept`` the record's lifetime.
 END_RECOVERED: Final = _change("""
 local seen, known_hash, request_hash, generation, ending, fields, attempts, entry, kept =
   unpack(ARGV)
@@ -988,7 +1023,9 @@ return {watch_restore(KEYS[3], ARGV[1])}
 """
 )
 
-# The HTTP API's scripts; ``admissions`` describes the note.
+# The HTTP API's scripts; ``admissions`` describes the note. Its parts are separated by "|". The
+# first is "pending" while the request is being published, and then "accepted". The second is the
+# content hash, the third the ``send_at``, and the seventh the request hash.
 
 # KEYS: the note's two keys
 READ_NOTE: Final = Script(NOTE_FUNCTIONS + "return get_note(KEYS[1], KEYS[2])")
@@ -1013,6 +1050,9 @@ end
 # Returns the id's earlier use, as an ``IdUse``. A new id is reserved by storing ARGV[4] as its
 # pending note, unless ARGV[4] is empty.
 # KEYS: the record, the note's two keys, and on the main Redis the hash of cancellations
+# Further ARGV: the note's lifetime in seconds, and the two fields of that hash that may cancel the
+# id. The script first rules out a new id and a conflict, and then finds how far the earlier request
+# has got.
 RESERVE_ID: Final = _script(
     _REQUEST
     + """

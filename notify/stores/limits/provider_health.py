@@ -71,6 +71,8 @@ def conditions_of(
     """Returns the condition of each of a channel's providers, by name."""
     judged = {each.name: _Judged(channel, each, states[each.name]) for each in providers}
     found = {name: each.condition for name, each in judged.items()}
+    # ``own`` are the providers that the site has configured. Notify adds two more kinds to the
+    # webhook channel, for applications' callbacks and tenants' endpoints, which are left out.
     own = [e for e in providers if not isinstance(e, CallbackProvider | EndpointProvider)]
     # Some providers send through the own accounts of tenants (customer organizations). The others
     # cannot stand in for such a provider, so it is judged alone. Its streaks count failing accounts
@@ -79,8 +81,12 @@ def conditions_of(
     for name in with_accounts:
         found[name] = replace(found[name], strands_purpose=_is_stranded([judged[name]]))
     own = without_accounts(own)
+    # First judge the whole channel. That does not apply to push, where each provider serves its own
+    # devices and none can stand in for another.
     if channel != "push" and _is_stranded([judged[each.name] for each in own]):
         return found | {e.name: replace(found[e.name], strands_channel=True) for e in own}
+    # Then judge each group. Next to providers with accounts, the remaining providers form a purpose
+    # of their own: the messages whose tenant has no account.
     groups = [*_groups(channel, own)]
     if with_accounts and own:
         groups.append(([each.name for each in own], "", True))
@@ -107,11 +113,15 @@ class _Judged:
         self._is_internal = isinstance(provider, BuiltInProvider)
         status = status_of(provider, state, urgent=True)
         self.is_off = state.mode != "enabled" or status.availability is Availability.EXHAUSTED
+        # The provider gets no ordinary traffic: it is off, has used up a quota, or its breaker is
+        # open or half open.
         self._takes_none = self.is_off or status.quota_reached or state.breaker != "closed"
         # A half-open breaker may just be waiting for a message to test the provider with. So it
         # counts as a failure only for a provider that has no streaks to judge by.
         is_tripped = self._is_open or (state.breaker != "closed" and not has_streaks(provider))
         reasons = _without_narrower(self._streaks)
+        # ``rejections`` is a streak of refusals that blame the recipient or the content. It is
+        # reported, but does not make the provider unusable.
         reasons += [streaks.rejections] if streaks.rejections else []
         self.condition = ProviderCondition(
             streaks=reasons,
@@ -122,6 +132,9 @@ class _Judged:
     def _covering(self, country: str) -> Iterator[Streak]:
         """Yields the streaks of the whole provider, and of its default sender to the country."""
         for each in self._streaks:
+            # A scope is (receipts or attempts, sender, destination), where None means all. The
+            # sender "" is the provider's default. A destination may have a country after its
+            # calling code, as in "+1 JM".
             _, sender, destination = each.scope
             is_of_country = sender == "" and (destination or "").partition(" ")[0] == country
             if each.is_of_provider or (country and is_of_country):
@@ -146,6 +159,8 @@ class _Judged:
         proven = [e for e in covering if e.is_proven and (with_untested or not e.is_untested)]
         if covering and not proven:
             return False
+        # A streak is current while a retry waits and, unless it was a brief outage, for an hour
+        # after its last failure.
         return self._is_open or any(each.is_current for each in proven)
 
 
@@ -180,7 +195,12 @@ def _groups(
 
 
 def _without_narrower(streaks: Sequence[Streak]) -> list[Streak]:
-    """Leaves out each streak that adds nothing to a streak with a wider scope."""
+    """Leaves out each streak that adds nothing to a streak with a wider scope.
+
+    ``streaks`` has the widest scopes first: the whole provider, one sender, and then one sender to
+    one destination. A streak is left out if a wider one is proven. A streak of the default sender
+    is left out if the whole provider has any streak of the same type (receipts or attempts).
+    """
     kept: list[Streak] = []
     for each in streaks:
         of_receipts, sender, _ = each.scope

@@ -40,6 +40,8 @@ def unsent_items(
     ``written`` are the records that were just saved. Both digests and items among them are
     examined, because either may be archived first.
     """
+    # Find the digests to examine: those just saved as expired, and those that a just saved run has
+    # joined. A run that has joined a digest is in the state ``routed``.
     ids = set[str]()
     for each in written:
         if lacks_its_items(each) and each.kind is Kind.DIGEST:
@@ -51,7 +53,9 @@ def unsent_items(
     query = select(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids))
     digests = (record_from_row(row) for row in connection.execute(query) if row.latest)
     expired = [*filter(lacks_its_items, digests)]
-    if expired and current_turn(connection):  # this writer has locked only some of the ids
+    # A writer in a "turn" has locked only some of the ids, and the items may have any. Raising
+    # makes it roll back, and repeat its work with all ids locked.
+    if expired and current_turn(connection):
         raise NeedsAllPartitions
     return [item for each in expired for item in _failed_items(connection, each)]
 
@@ -60,6 +64,7 @@ def _failed_items(
     connection: Connection, digest: NotificationRecord
 ) -> Iterator[NotificationRecord]:
     """Yields the digest's items as failed, unless a message of the digest may have gone out."""
+    # A message's id is the digest's id, a colon and a suffix. ";" is the character after ":".
     messages = select(_RECORDS.state).where(_RECORDS.id.between(f"{digest.id}:", f"{digest.id};"))
     if any(state in _MAY_ARRIVE for state in connection.scalars(messages).all()):
         return

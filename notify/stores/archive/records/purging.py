@@ -77,7 +77,10 @@ def _expired(before: datetime) -> Select[Any]:
     return _OLD.where(
         _RECORDS.changed_at < micros(before),
         select(func.count()).where(DEAD_LETTERS.c.id == _RECORDS.id).scalar_subquery() == 0,
+        # A workflow run that was collected into a digest stays while that digest has a dead letter
+        # or an inbox item, because cancelling the run finds those through its record.
         has_no_needed_link(),
+        # Such a run also stays longer while its result is pending, as its digest is unfinished.
         _RECORDS.digest.is_(None)
         | _RECORDS.result.is_distinct_from(str(Result.PENDING))
         | (_RECORDS.changed_at < micros(before - _PENDING_ITEMS)),
@@ -92,6 +95,7 @@ def _delete_pages(
     No lease is held during a yield. It ends when every share is empty, or is leased to another
     purge, which then finishes that share.
     """
+    # Measure the backlog, and divide it into shares only if it is more than one page.
     pair = {"state": state, "channel": channel, "before": micros(before)}
     size = PURGE_BATCH * writers
     with archive.reading() as connection:
@@ -100,11 +104,14 @@ def _delete_pages(
         return
     shares = writers if backlog > size else 1
     leases = {f"purge {state} {channel} {each}": each for each in range(shares)}
+    # ``positions`` has the unfinished shares, each with the creation time at which its next page
+    # begins.
     expired, positions = _expired(before).params(pair).limit(size), dict.fromkeys(leases, oldest)
     while positions:
         # The share that is furthest behind comes first. The shares' rows lie in the same disk
         # blocks, so they should advance together while those blocks are cached.
         names = sorted(positions, key=positions.__getitem__)
+        # Lease the first free share. Its name is None if other purges have all of them.
         with leasing(archive, names, _LEASE) if shares > 1 else nullcontext(*leases) as name:
             if name is None:
                 return
@@ -133,6 +140,8 @@ def _delete_unchanged(archive: Database, ids: Sequence[str], before: datetime, w
     if writers == 1:
         with archive.writing() as connection:
             return delete_records(connection, ids, unchanged)
+    # Writers lock records by partition, a hash of the id. ``write_in_turns`` locks a few partitions
+    # in each transaction, and passes their numbers as ``own``.
     numbers = {id: partition_of(id) for id in ids}
 
     def delete_own(connection: Connection, own: Collection[int]) -> int:

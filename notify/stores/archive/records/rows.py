@@ -57,6 +57,7 @@ _MOVED: Final = NOTIFICATIONS.c.keys().index("moved")
 _SECOND_TRY_UNTIL: Final = NOTIFICATIONS.c.keys().index("second_try_until")
 _CLICKED_AT: Final = NOTIFICATIONS.c.keys().index("clicked_at")
 _IS_SECOND_TRY: Final = NOTIFICATIONS.c.keys().index("is_second_try")
+# Reads the three columns that are not part of a record; ``record_row`` explains them.
 get_bookkeeping: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, ("seq", "change", "latest")))
 _OUTCOME: Final = ("state", "changed_at", "reason", "code")
 _get_rest: Final = attrgetter(
@@ -176,6 +177,7 @@ def _was_interrupted(record: NotificationRecord) -> bool:
     A workflow run or another parent notification calls no provider. Nevertheless, release 0.6 and
     earlier stored its interruption like a send that got no response.
     """
+    # The reason "poison" means that workers have died on the notification repeatedly.
     is_poison = record.reason == Reason.POISON and record.kind in PARENT_KINDS
     return is_poison or any(is_interruption(each, record.kind) for each in record.attempts)
 
@@ -188,6 +190,9 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     """
     if letter.id is None or letter.channel not in CHANNELS or letter.reason == Reason.CONFLICT:
         return None
+    # Use only the attempts of this generation, that is, since the last replay. The provider and the
+    # code come from the last attempt that got no response, because that one may have sent the
+    # message, and otherwise from the last attempt.
     attempts = [each for each in letter.attempts if each.get("generation") == letter.generation]
     unanswered = [
         each
@@ -222,6 +227,8 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
         reason=letter.reason,
         attempts=tuple(attempts),
         copies=stored_copies(content),
+        # These two are needed only for the callback (a webhook with the result). It continues the
+        # trace, and uses the bulk queues if the notification was moved there.
         trace=read_traceparent(letter.trace) if "callback" in valid else None,
         moved=letter.moved and "callback" in valid,
         is_second_try=letter.is_second_try,

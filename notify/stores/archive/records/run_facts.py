@@ -55,7 +55,9 @@ class FamilyRecord(NamedTuple):
     """The latest record of a run, a digest or a message, as far as judging needs it.
 
     ``history`` has a run's or digest's events, including those from before any replay. ``stored``
-    is the judgment that the record has now.
+    is the judgment that the record has now. ``parent`` is the id of the notification that created
+    this one, and ``digest`` that of the digest which a run has joined. All changes to records are
+    numbered, and ``seq`` and ``change`` are the numbers of this record's first and last.
     """
 
     outcome: MemberStatus
@@ -77,10 +79,12 @@ def judge_changes(
     """
     families = _Families(connection, kept_since)
     changed = families.read({*_changed_parents(connection, after, last)})
+    # A change to a digest affects all runs that it has collected, its items.
     if digests := [each.outcome.id for each in changed if each.kind is Kind.DIGEST]:
         items = among(connection, _RECORDS.digest, digests), _RECORDS.digest.is_not(None)
         changed += families.read(connection.scalars(select(_RECORDS.id).where(*items)).all())
     runs = [each for each in changed if each.kind is Kind.RUN]
+    # Complete the families with the runs' digests, and then with the messages of both.
     parents = changed + families.read({each.digest for each in runs if each.digest})
     families.read_messages(parents)
     return [(each, judge_run(families.facts(each))) for each in runs]
@@ -90,6 +94,7 @@ def _changed_parents(connection: Connection, after: int, last: int) -> Iterator[
     """Yields the ids of the runs and digests that have changed, or whose messages have."""
     changes = {"first": after + 1, "last": last}
     for id, channel in connection.execute(CHANGED_IN_RUNS, changes).all():
+        # Runs and digests have the channel ``person``. A message's id is "PARENT:SUFFIX".
         yield id if channel == PERSON else id.rpartition(":")[0]
 
 
@@ -100,6 +105,7 @@ class _Families:
         self._connection = connection
         self._kept_since = kept_since
         self._members: dict[str, FamilyRecord] = {}
+        # The ids of messages that were rejected, because an unrelated notification had the id.
         self._taken: set[str] = set()
 
     def read(self, ids: Collection[str]) -> list[FamilyRecord]:
@@ -108,6 +114,8 @@ class _Families:
             return []
         query = select(*_COLUMNS).where(among(self._connection, _RECORDS.id, new))
         found: dict[str, FamilyRecord] = {}
+        # An id has a row for each generation (a replay starts the next). The latest row wins, and
+        # the histories are joined.
         for row in self._connection.execute(query.order_by(_RECORDS.generation)).all():
             id, state, reason, code, channel, labels, attempts, digest, seq, change, *stored = row
             labels, history = json.loads(labels), found[id].history if id in found else []
@@ -169,6 +177,7 @@ class _Families:
     def _own(self, id: str, parent: str) -> MemberStatus | None:
         """Returns the status of the parent's message with this id, or None if nothing is known."""
         found = self._members.get(id)
+        # An erased message has lost the labels that name its parent, so it is taken on trust.
         if found and (found.parent == parent or found.outcome.reason == Reason.ERASED):
             return found.outcome
         return MemberStatus(id, State.FAILED, Reason.CONFLICT) if id in self._taken else None

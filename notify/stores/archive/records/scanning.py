@@ -71,6 +71,7 @@ def letter_summaries(
     was refused because its id was already in use.
     """
     letters = DEAD_LETTERS.c
+    # The column ``digest`` has the hash of the letter's content.
     query = select(*letters["id", "generation", "digest", "state", "reason"])
     with archive.reading() as connection:
         return {
@@ -83,6 +84,7 @@ def letter_summaries(
 def close_replayed_letters(archive: Database, records: Iterable[NotificationRecord]) -> None:
     """Marks the dead letters of these records' earlier generations as replayed."""
     letters = DEAD_LETTERS.c
+    # Adding "" keeps the planner from using the index on the state instead of that on the id.
     unreplayed = (letters.state + "").in_((OPEN, DISMISSED)), letters.reason != str(Reason.CONFLICT)
     with archive.writing() as connection:
         for each in (record for record in records if record.generation > 1):

@@ -20,8 +20,9 @@ from notify.stores.archive.records.counter import read_checkpoint
 from notify.stores.archive.records.usage import DAY, RESTORED, has_uncounted, lock_usage
 from notify.stores.archive.schema import NOTIFICATIONS, USAGE_GAPS
 
-# Two rows of the table ``meta``. The first is when an archiver last looked for gaps, or 0 after the
-# upgrade that added usage. The second is how many records Redis had dropped by then.
+# Two rows of the table ``meta``. The first is when an archiver last looked for gaps, or 0 if the
+# archive has just been upgraded from a release that did not count usage. The second is how many
+# records Redis had dropped by then. Records wait in Redis until an archiver moves them to SQL.
 _CHECKED: Final = "usage_checked"
 _DROPPED: Final = "usage_dropped"
 _RENEWED_AFTER: Final = timedelta(hours=1)
@@ -65,6 +66,9 @@ def record_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int
     kept_since = now - timedelta(seconds=keep_sent)
     if not keep_sent:
         spans[Gap.NOT_KEPT] = checked, now
+    # Some changes to records are still uncounted, and the last check is older than the retention.
+    # Records from after that check may therefore have been purged uncounted. The margin allows for
+    # the hour between two checks.
     elif has_uncounted(meta) and checked + 2 * _RENEWED_AFTER < kept_since:
         spans[Gap.EXPIRED] = checked, kept_since
     # Drops from before the upgrade that added usage have no known time, so they make no gap.
@@ -90,6 +94,7 @@ def record_restore(archive: Database, now: datetime, restored_at: datetime | Non
             columns.changed_at <= micros(restored_at or now),
         )
         last = connection.scalar(query.order_by(columns.change.desc()).limit(1)) or 0
+        # The row ``RESTORED`` of ``meta`` tells the job that counts usage where the backup ended.
         _store(connection, {Gap.RESTORED: (instant(last), now)}, {RESTORED: last})
 
 
@@ -102,6 +107,7 @@ def read_gaps(connection: Connection, since: datetime, until: datetime) -> _Span
 
 
 def _store(connection: Connection, spans: _Spans, meta: Mapping[str, int]) -> None:
+    """Stores a row for each cause and each day of its span, and sets these rows of ``meta``."""
     lock_usage(connection)
     for cause, (first, last) in spans.items():
         start = micros(min(max(first, last - _LONGEST), last)) // DAY * DAY

@@ -37,11 +37,15 @@ class UsageCounter:
     def step(self) -> bool:
         """Counts a page of changed records, and returns whether more remain."""
         stores = self._stores
-        # Look for gaps first, because counting would hide that counting had stopped for a while.
+        # Look for gaps (periods whose totals may be incomplete) first. If this job has not run for
+        # so long that records have expired, only the backlog of uncounted changes shows that, and
+        # counting removes the backlog.
         if self._clock() >= self._gaps_due:
             keep_sent = stores.settings.archive.keep_sent
             record_gaps(stores.database, datetime.now(UTC), keep_sent, stores.stream.dropped())
             self._gaps_due = self._clock() + _GAP_INTERVAL
+        # The archive's table ``meta`` has the number of the last change to any record
+        # (``LAST_RECORD``), and the number up to which changes have been counted.
         if not has_uncounted(meta := read_meta(stores.database)):
             return False
         # Usage is counted by application, which is the name of an API key. Include the names that
@@ -50,6 +54,11 @@ class UsageCounter:
         return count_usage(stores.database, names, meta[LAST_RECORD])
 
     def job(self, poller: Poller) -> Job:
+        """Returns the background job that repeats ``step`` until all changes are counted.
+
+        Between pages it pauses, so that other writers get SQLite's lock. It then sleeps for
+        ``_INTERVAL``, and after that until the archiver's shared poll shows uncounted changes.
+        """
         pause = self._stores.database.write_pause
         return poller.job(
             lambda: self.step() and not poller.stop.wait(pause),

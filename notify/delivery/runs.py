@@ -48,7 +48,11 @@ _STEP_EXPIRED: Final = Skipped(Reason.EXPIRED, "the step expired before it was s
 
 
 class RunPipeline(EvaluatingPipeline):
-    """Evaluates the runs from one queue. Thread-safe."""
+    """Evaluates the runs from one queue. Thread-safe.
+
+    ``name`` is the channel's name, and ``parts`` go to the base class. That class also provides
+    ``until_durable``, which retries a call for a while if a store is down.
+    """
 
     def __init__(
         self, name: str, settings: ChannelSettings, *, router: Router, **parts: Any
@@ -59,8 +63,11 @@ class RunPipeline(EvaluatingPipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> Handled:
+        # A publisher may attach the workflow's template files, so that workers have that version.
         if envelope.template_files:
             envelope = self._keep_template(envelope)
+        # The generation counts the sends of an id, and is above 1 after an operator's replay.
+        # ``reads`` fetches the person and the run's state in the same round trip as the claim.
         is_new = envelope.attempt == envelope.generation == 1
         reads = self.router.reads(envelope.notification, is_new=is_new)
         claimed = self.claim_message(
@@ -69,6 +76,7 @@ class RunPipeline(EvaluatingPipeline):
             redelivered=redelivered,
             on_trial=on_trial,
         )
+        # There is nothing to evaluate, as for a duplicate or a postponed run.
         if isinstance(claimed, Handled):
             return claimed
         try:
@@ -79,7 +87,14 @@ class RunPipeline(EvaluatingPipeline):
             raise RequeueMarked(str(reason)) from reason
 
     def _evaluate_and_record(self, claimed: ClaimedMessage, reads: Reads, is_new: bool) -> Handled:
+        """Decides whether a claimed run may go on, evaluates its workflow, and records the outcome.
+
+        The outcome is ``Routed`` (finished), ``Skipped``, ``Waiting`` (to be evaluated again
+        later), ``Continuing`` (a broadcast has more pages of its audience to publish), or a
+        failure. ``events`` are the new entries for the run's history.
+        """
         envelope, claim, reservation, facts = claimed
+        # A run calls no provider, so give back the capacity that was reserved with the claim.
         self.release(reservation)
         # The envelope says first attempt, but the claim shows that the run has been evaluated
         # before. So read its steps and history, which are skipped for a new run.
@@ -91,13 +106,19 @@ class RunPipeline(EvaluatingPipeline):
         span = self.spans and begin_attempt(self.spans, "route", envelope)
         outcome: RunOutcome
         events: Sequence[HistoryEntry]
+        # Step 1: check whether anything stops the run, such as a cancellation. A stopped run must
+        # not count in the throttle, which limits the notifications to one recipient.
         verdict = self._judge(facts)
         self.settle_throttle(envelope, attempted=not isinstance(verdict, PermanentFailure))
+        # Step 2: get the outcome.
         if verdict is PROCEED:
+            # A broadcast that is sent again first republishes those of its runs that were lost.
             if envelope.kind is Kind.BROADCAST and claim.generation > 1 == claim.attempt:
                 self.complete(_from_the_start(envelope))
             outcome, events = self.until_durable(lambda: self._evaluate(envelope, reads))
         elif isinstance(verdict, PermanentFailure):
+            # The run ends unevaluated. Its history must still list the messages that an interrupted
+            # evaluation has published, unless the person's data was erased.
             outcome, events = verdict, ()
             if verdict.reason != Reason.ERASED:
                 events = self.until_durable(
@@ -106,6 +127,7 @@ class RunPipeline(EvaluatingPipeline):
             if envelope.kind is Kind.DIGEST:
                 self.until_durable(partial(self.router.digests.end, envelope, verdict))
         else:
+            # The verdict is to wait, as while Redis is being restored after a loss of data.
             outcome, events = Waiting(started), ()
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
             outcome = _OVERDUE
@@ -117,6 +139,8 @@ class RunPipeline(EvaluatingPipeline):
             shown = Routed() if isinstance(outcome, Continuing | Routed) else outcome
             end_attempt(span, envelope, ROUTER, shown)
 
+        # Step 3: a broadcast carries its progress to the next page, or gets a summary if it has
+        # ended.
         if isinstance(outcome, Continuing):
             envelope = envelope.evolve(notification=outcome.notification, moved=outcome.moved)
             if outcome.pause:
@@ -124,11 +148,14 @@ class RunPipeline(EvaluatingPipeline):
         elif envelope.kind is Kind.BROADCAST and not isinstance(outcome, Waiting):
             summarise = partial(self.router.broadcast_summary, envelope, outcome, started)
             events = [self.until_durable(summarise)]
+        # Step 4: record the outcome. ``close`` ends a routed or skipped run. For any other,
+        # ``record_step`` stores and publishes what follows: a delay, or a dead letter.
         failed = None
         if isinstance(outcome, DeliveryFailure):
             failed = history_entry(claim, Attempt(outcome, started, ROUTER, round(seconds * 1000)))
         if isinstance(outcome, Routed | Skipped):
             messages = message_ids(reads.history)
+            # In a history event, ``reason`` is the kind of event, and ``code`` the message's id.
             messages += [each.code for each in events if each.reason == HistoryKind.MESSAGE]
             history = [*events, failed] if failed else events
             kinds = {each.get("reason") for each in reads.history} | {e.reason for e in events}
@@ -139,6 +166,8 @@ class RunPipeline(EvaluatingPipeline):
         return self.record_step(envelope, claim, self.next_step(envelope, outcome), events, failed)
 
     def _without_sending(self, envelope: Envelope, claim: Claim) -> Handled:
+        # The id could not be claimed. ``Unpublished`` means that an earlier attempt has ended, and
+        # that its retry or dead letter (``claim.step``) is still to be published.
         if isinstance(claim, Unpublished) and claim.step.reason == Reason.POISON:
             self.until_durable(partial(self._name_messages, as_claimed(envelope, claim)))
         return super()._without_sending(envelope, claim)
@@ -153,6 +182,7 @@ class RunPipeline(EvaluatingPipeline):
             self.ledger.add_events(run.id, poison.generation, events)
 
     def lost_children(self, repeat: Envelope) -> list[Copy]:
+        """Rebuilds the notifications that this parent has created and RabbitMQ has lost."""
         from notify.workflows.completing import Completion  # needed only after a loss
 
         return Completion(self.router, self.stores).copies(repeat)
@@ -167,6 +197,7 @@ class RunPipeline(EvaluatingPipeline):
         )
 
     def _may_be_capped(self, envelope: Envelope) -> bool:
+        """Whether the throttle may drop the run, which it must not if a digest may take it."""
         run = envelope.notification
         return super()._may_be_capped(envelope) and not self.router.may_be_digested(run)
 
@@ -178,6 +209,7 @@ class RunPipeline(EvaluatingPipeline):
         """
         verdict = judge(facts)
         self.count_flood(verdict)
+        # The digest is so old that its items may have expired in Redis. Look, and judge again.
         if isinstance(verdict, PermanentFailure) and verdict.code == Guard.DIGEST_ITEMS:
             read = partial(self.stores.digests.get, facts.envelope.notification.id)
             return judge(replace(facts, has_items=self.until_durable(read) is not None))
@@ -211,7 +243,9 @@ class RunPipeline(EvaluatingPipeline):
         return envelope.evolve(template_files="")
 
     def _is_overdue(self, envelope: Envelope, now: datetime) -> bool:
+        """Whether a waiting run has used up the time that its retry policy allows."""
         horizon = self.policies[envelope.notification.priority].give_up_after
+        # A send at each person's local time may also have to wait for the last time zone.
         if envelope.notification.local_time:
             horizon += ALL_ZONES.total_seconds()
         return (now - envelope.retrying_since).total_seconds() > horizon
@@ -227,6 +261,8 @@ def _is_unsent_step(envelope: Envelope, failure: PermanentFailure, reads: Reads)
         return False
     if envelope.kind is Kind.BROADCAST and run.origin.progress:
         return False
+    # A code in ``GUARDS`` means that the run has outlived data in Redis that prevents wrong sends,
+    # such as its stored steps. That remains a failure.
     return failure.code not in GUARDS and not any(each.messages for each in reads.state.steps)
 
 

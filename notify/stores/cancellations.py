@@ -27,7 +27,11 @@ from notify.stores.stores import Stores
 
 
 class Candidate(NamedTuple):
-    """A notification that a cancellation may cover."""
+    """A notification that a cancellation may cover.
+
+    ``accepted`` has its id, its labels and the times of its acceptance. ``recipient_key`` is the
+    recipient's hash.
+    """
 
     accepted: AcceptedAs
     template: str | None
@@ -44,7 +48,9 @@ def known_cancellations(wanted: Collection[str], stores: Stores) -> dict[str, Ca
     lifted = stores.ledger.lifted_at(archived.keys() - found.keys())
     for selector, (each, logged_at) in archived.items():
         if selector in found:
-            # Redis has the newer cancellation, unless it was restored from a snapshot.
+            # ``before`` is the cut-off time. Prefer Redis's cancellation, unless the archive's was
+            # made after that cut-off and reaches further, as when Redis was restored from a
+            # snapshot.
             if found[selector].before < min(each.before, logged_at):
                 found[selector] = each
         elif selector not in lifted or lifted[selector] < logged_at:
@@ -54,6 +60,7 @@ def known_cancellations(wanted: Collection[str], stores: Stores) -> dict[str, Ca
 
 def covering_each(candidates: Sequence[Candidate], stores: Stores) -> list[Cancellation | None]:
     """Returns, for each candidate, the latest cancellation that covers it, or None."""
+    # List every selector that matches each candidate, and look them all up at once.
     own = [selectors(each.id, template, each.labels, key) for each, template, key in candidates]
     known = known_cancellations({*chain.from_iterable(own)}, stores)
     return [
@@ -76,6 +83,7 @@ def items_in(digest_id: str, stores: Stores, *, taken_out: bool = False) -> list
             id: each for page in stores.digests.all_members(digest) for id, each in page.items()
         }
         ids = members.keys() - (set() if taken_out else stores.digests.withdrawn(digest_id))
+        # Use Redis's list only if it has as many items as the digest has counted.
         if len(ids) >= digest.count:
             return [
                 Candidate(AcceptedAs.of_item(id, members[id]), digest.workflow, digest.person)
@@ -130,6 +138,9 @@ class _Archived(NamedTuple):
 
 def _archived(archive: Database, selectors: Collection[str]) -> dict[str, _Archived]:
     """Returns the archive's cancellations with these selectors, except those that were lifted."""
+    # The archive has a history of changes for each selector, under a key called its subject. A
+    # change that cancels sets the field "entry" to the cancellation's JSON; one that lifts the
+    # cancellation does not.
     wanted = {cancellation_subject(each): each for each in selectors}
     with archive.reading() as connection:
         found = histories(connection, wanted)

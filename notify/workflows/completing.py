@@ -68,10 +68,18 @@ class Completion:
 
     def _wanting_a_copy(self, ids: Sequence[str]) -> dict[str, LedgerEntry]:
         """Returns the entries of the ids that are lost themselves, or have lost descendants."""
+        # ``awaits_content`` says that the id's own message was lost, and ``incomplete`` has the ids
+        # with a lost descendant.
         incomplete, records = self._ledger.incomplete(ids), self._ledger.records(ids)
         return {id: e for id, e in records.items() if e.awaits_content or id in incomplete}
 
     def _runs(self, broadcast: Notification, parent: LedgerEntry) -> list[Copy]:
+        """Returns copies of the lost runs in one page of a broadcast's audience.
+
+        The audience is walked in the order of the members' keys, which are hashes of their ids.
+        ``progress`` is how far the original broadcast has got. ``via`` is the field that describes
+        the broadcast to its runs, and ``via.progress`` is how far this repeat has got.
+        """
         via, progress = broadcast.origin, self._stores.fan_outs.get(broadcast.id)
         audience = PeopleAudience(broadcast, self._stores.topics)
         if progress is None:
@@ -79,8 +87,11 @@ class Completion:
                 return []
             progress = FanOutProgress(audience=audience.size)
         after = via.progress.after if via.progress else ""
+        # Give the copies the priority and the due time that the original runs had.
         priority, via = paced(broadcast, progress)
         via = replace(via, progress=None)
+        # Read only the members who have lost something. If Redis has no complete list of them,
+        # ``keys`` is None, and the whole audience is read.
         keys = self._ledger.incomplete_members(broadcast.id, after, PAGE)
         if keys is None:
             page = audience.page(after, PAGE, via.due)
@@ -88,6 +99,7 @@ class Completion:
             members = audience.former_members(self._stores.people.get_many(keys))
             page = AudiencePage(members, keys[-1] if len(keys) == PAGE else None)
 
+        # ``build`` makes a member's run, and is None for a member whom the broadcast excludes.
         builders = {run_id(broadcast.id, e.key): e.build for e in page.members if e.build}
         wanted = self._wanting_a_copy([*builders]).values()
         copies = in_thread(
@@ -103,12 +115,14 @@ class Completion:
         return copies
 
     def _digest(self, item: Notification) -> Iterator[Copy]:
+        """Yields a copy of the digest that this run has joined, if that digest needs one."""
         joined = self._stores.digests.membership(item.id)
         if joined and not joined.withdrawn and joined.digest.person == person_key(item.recipient):
             for record in self._wanting_a_copy([joined.digest.id]).values():
                 yield Copy(digest_run(joined.digest, route_of(item)), record)
 
     def _messages(self, repeat: Envelope, parent: LedgerEntry) -> Iterator[Copy]:
+        """Yields copies of the lost messages of a run or a digest, dated like the originals."""
         run = repeat.notification
         ids = self._ledger.run_messages(run.id) or message_ids(parent.attempts)
         for record in self._ledger.children(run.id, run.content_hash, ids).own.values():
@@ -128,9 +142,12 @@ class Completion:
     def _message(
         self, repeat: Envelope, parent: LedgerEntry, id: str, siblings: Sequence[str]
     ) -> Notification:
+        """Renders the message ``id`` again. ``siblings`` are the ids of all the run's messages."""
         evaluation = self._router.begin(repeat, self._router.read(repeat.notification), [])
         if repeat.kind is Kind.DIGEST:
             self._load_items(evaluation)
+        # Find the stored workflow step that has sent the message. ``always`` has the messages that
+        # the workflow sends outside its steps.
         fixed = filter(None, (evaluation.state.always, *evaluation.state.steps))
         step = next((each for each in fixed if id in each.messages), None)
         step = step or _former_step(evaluation, parent, id, siblings)
@@ -183,6 +200,7 @@ def _former_step(
     )
     if number is None:
         return step
+    # The run has fallen back if one of its later messages is on a channel of a later step.
     later = {name for each in workflow.steps[number + 1 :] for name in each.send}
     if later.isdisjoint(map(message_channel, siblings[siblings.index(id) + 1 :])):
         return step

@@ -84,6 +84,8 @@ def callback_for(record: NotificationRecord) -> Notification:
     """The webhook that reports a record's state. The same record gives the same id and body."""
     # The creation time distinguishes this notification from a later one that reuses its id.
     event = f"{record.id} {record.created_at.timestamp()} {record.generation} {record.state}"
+    # ``ranked_as`` is the state, except that delivered and undelivered are swapped on channels such
+    # as WhatsApp, where a delivery outranks a failure.
     rank = _RANKS[record.ranked_as]
     if record.state is State.FAILED and lost_send_time(record.attempts):
         # A scheduled notification that was lost can be requested again in the same generation, and
@@ -101,6 +103,7 @@ def callback_for(record: NotificationRecord) -> Notification:
         "generation": record.generation,
         "labels": dict(record.labels),
     }
+    # Tell the receiver that the undelivered message may yet be sent through another provider.
     if awaits_second_try(record):
         data["second_try"] = True
     return _webhook(record, event, f"notification.{record.state}", record.changed_at, data)
@@ -178,8 +181,9 @@ def endpoint_disabled_callback(delivery: Notification, reason: str, at: datetime
         "endpoint": endpoint_of(delivery),
     }
     event = f"{delivery.recipient} {at.timestamp()}"
-    # Several deliveries may report this at once, each with its own id in the body. The shared
-    # request hash makes them duplicates of each other, and not conflicting uses of one id.
+    # Several deliveries may report this at once, each with its own id in the body. One id with
+    # different content is normally refused as a conflict. But notifications that share a request
+    # hash, which ``for_request`` sets, count as duplicates whatever their content.
     request_hash = hashlib.sha256(event.encode()).hexdigest()[:16]
     return _webhook(delivery, event, "endpoint.disabled", at, data).for_request(request_hash)
 
@@ -211,6 +215,8 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
     to the application that sent it. If the vendor repeats the reply, the second webhook is a
     duplicate, even if it has another time or answers another SMS.
     """
+    # The reply goes to ``reply.callback``, unless the answered SMS has named one of the alternative
+    # receivers in ``routed_to``.
     if answered and answered.callback and answered.callback in reply.routed_to:
         reply = replace(reply, callback=answered.callback)
     own = answered if answered and answered.callback == reply.callback else None
@@ -238,6 +244,7 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
         "labels": dict(own.labels) if own else {},
     }
     webhook = _webhook(reply, event, f"{reply.channel}.{RECEIVED}", reply.at, data)
+    # Label the webhook with the hash of the sender's number, so that an erasure finds it.
     labels = {**webhook.labels, REPLY_FROM_LABEL: reply.sender_key}
     labels[IN_REPLY_TO_LABEL] = answered.id if answered else ""
     webhook = webhook.evolve(labels=labels, created_at=reply.received_at)
@@ -297,6 +304,11 @@ def _webhook(
     at: datetime,
     data: dict[str, Any],
 ) -> Notification:
+    """Builds the webhook of type ``kind`` for the receiver that ``record.callback`` names.
+
+    ``event`` is a text that identifies the event, and its hash is the webhook's id. The URL is a
+    placeholder, which the worker replaces with the receiver's configured URL.
+    """
     name = record.callback or ""
     return Notification(
         id=_webhook_id(event),

@@ -111,6 +111,8 @@ def derive_state(evidence: StatusEvidence) -> State | None:
     """Returns the state of a notification, or None if no store knows it."""
     state = _stored_state(evidence)
     stoppable = state in PENDING_STATES or (state is State.ROUTED and evidence.in_digest)
+    # A notification that RabbitMQ has lost would be sent if its request were repeated, so a
+    # cancellation applies to it too.
     stoppable |= evidence.ledger is not None and evidence.ledger.reason == Reason.LOST
     if stoppable and evidence.cancelled:
         return State.CANCELLED
@@ -130,6 +132,7 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
     state "cancelled" would claim that nothing was sent.
     """
     ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
+    # First look for evidence of a send: a receipt, the ledger's state, or the archive's record.
     if any(each.receipt.state is ReceiptState.DELIVERED for each in evidence.receipts):
         return True
     latest = max((each.generation for each in (ledger, record) if each), default=1)
@@ -137,15 +140,19 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
     recorded = record.state if record and record.generation == generation else None
     sources = [each for each in (ledger, letter) if each]
     is_parent = any(each.kind in PARENT_KINDS for each in sources)
+    # A send is under way, or it has succeeded and no receipt has reported it as undelivered.
     if ledger and ledger.state in (State.SENDING, State.SENT) and not is_parent:
         return recorded is not State.UNDELIVERED or ledger.state is State.SENDING
     if recorded in (State.SENT, State.DELIVERED):
         return True
 
+    # No send is known to have succeeded. What remains are the attempts with an unknown outcome,
+    # each of which counts unless a receipt denies it.
     reasons = {each.reason for each in sources if not _ended_by_interruption(each)}
     cancelled = evidence.cancelled or Reason.CANCELLED in reasons
     if unanswered := _unanswered_sends(sources, generation, of_any_generation=cancelled):
         return not unanswered <= _denied_sends(evidence.receipts)
+    # The history lists no such attempt, so go by the recorded state and the final reasons.
     if is_parent and any(each.reason for each in sources):
         # Stored data: releases up to 0.6 recorded an interruption as an unknown outcome.
         recorded = None
@@ -171,6 +178,7 @@ def _denied_sends(receipts: Sequence[AppliedReceipt]) -> set[tuple[str, str]]:
     return {
         (str(each.generation), each.receipt.provider)
         for each in receipts
+        # ``of_recipient`` leaves out the receipts that may be about a cc or bcc address.
         if each.receipt.denies_delivery and each.of_recipient
     }
 
@@ -186,6 +194,7 @@ def is_interruption(entry: Mapping[str, Any], kind: Kind) -> bool:
 
 
 def _ended_by_interruption(source: Progress | Ending) -> bool:
+    """Whether this is a parent that was given up because workers died while processing it."""
     if source.reason == Reason.UNKNOWN_OUTCOME and source.attempts:
         return is_interruption(source.attempts[-1], source.kind)
     return source.reason == Reason.POISON and source.kind in PARENT_KINDS
@@ -210,6 +219,7 @@ def _stored_state(evidence: StatusEvidence) -> State | None:
     ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
     if ledger is None:
         if evidence.scheduled:
+            # "missed" means that its time ran out before the scheduler could publish it.
             return State.FAILED if evidence.scheduled == "missed" else State.SCHEDULED
         if evidence.accepted:
             return State.QUEUED
@@ -217,6 +227,7 @@ def _stored_state(evidence: StatusEvidence) -> State | None:
             return record.state
         return _ended(letter.reason) if letter else None
 
+    # If both describe the same generation, the archive's record may know more, such as a receipt.
     if record and record.generation == ledger.generation and record.state is not State.WAITING:
         if ledger.state in CLOSED_STATES:
             return ledger.state

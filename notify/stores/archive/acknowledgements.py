@@ -29,6 +29,8 @@ from notify.stores.archive.subscriptions import Subscriptions
 _PREFIX: Final = "sequence/"
 _ARE_OURS: Final = CALLBACKS.c.id.between(_PREFIX, f"{_PREFIX}g")  # a hash follows, in hex
 _PAGE: Final = 500
+# The fields of a stored sequence that hold its endings. A decline is stored as a cancellation that
+# came by a reply. The field "plan" has the sequence's id, steps and callback.
 _FIELDS: Final = ("acknowledged", "cancelled")
 # If the archive lacks changes that Redis has, the stored sequences are copied into the change log
 # again. An ending that is older than this when it is logged has been reported already. It is not
@@ -64,11 +66,15 @@ def _new_endings(
     connection: Connection, changes: Sequence[Change]
 ) -> Iterator[tuple[SequencePlan, SequenceEnding, str]]:
     """Yields the sequence's plan, its ending and the event to report, for each new ending."""
+    # A change's ``subject`` is the Redis key that it changes, ``set`` has the fields that it
+    # writes, and ``entry`` is its id in the log. First rebuild the fields of each ended sequence
+    # from the changes that the archive already has.
     ending_changes = (each for each in changes if each.set.keys() & _FIELDS)
     subjects = {each.subject for each in ending_changes if each.subject.startswith(SEQUENCES)}
     known = histories(connection, subjects) if subjects else {}
     saved = {(each.subject, each.entry) for history in known.values() for each in history}
     states = {subject: fold(known[subject]) for subject in subjects}
+    # Then apply the unsaved changes in order, and see which of them add an ending.
     for change in changes:
         if change.subject not in subjects or (change.subject, change.entry) in saved:
             continue
@@ -76,9 +82,12 @@ def _new_endings(
         after = states[change.subject] = apply_change(before, change)
         if "plan" not in after:
             continue
+        # An ending that was there before is not new, unless it belonged to another plan.
         reported = before if before.get("plan") == after["plan"] else {}
         new = (None if each in reported else change.set.get(each) for each in _FIELDS)
         plan = SequencePlan.from_json(after["plan"], *new)
+        # ``while_cancelled`` marks an answer that came while a broader cancellation, such as one by
+        # label, covered the sequence. Such an answer is not reported.
         for state, ending in ((ACKNOWLEDGED, plan.acknowledged), (DECLINED, plan.declined)):
             if (
                 ending

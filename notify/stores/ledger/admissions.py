@@ -87,6 +87,7 @@ class IdUse(StrEnum):
     """The id belongs to a request with other content, or with another ``send_at``."""
 
 
+# The uses that ``reserve`` reports as ``CANCELLED`` instead, if a cancellation names the id.
 _CANCELLABLE: Final = (IdUse.ACCEPTED, IdUse.CLAIMED, IdUse.LOST, IdUse.FAILED, IdUse.ROUTED)
 
 
@@ -296,6 +297,8 @@ class Admissions:
 
         Each admission is paired with a flag. If the flag is false, its id is only looked up.
         """
+        # Run one script for each id. Without a cluster, the hash of cancellations is on the same
+        # server as the record, and ``beside`` passes its key to the script.
         cancelled, commands = cancelled_key(self._prefix), []
         beside = () if self._partitions.cluster else (cancelled,)
         for each, wanted in admissions:
@@ -304,6 +307,8 @@ class Admissions:
             note = each.note(IdUse.PENDING) if wanted else ""
             arguments = *each.identity, note, _PENDING_KEPT, *stored_forms([f"{ID} {each.id}"])
             commands.append(partition.own(scripts.RESERVE_ID.command(keys, arguments, IdUse)))
+        # An id without a reply counts as new. On a cluster, the other shards' replies are used even
+        # if one shard has failed.
         answered = self._execute(commands) or not beside
         uses = [getattr(each, "reply", IdUse.NEW) if answered else IdUse.NEW for each in commands]
 
@@ -316,6 +321,9 @@ class Admissions:
             if not beside and use in _CANCELLABLE:
                 fields = stored_forms([f"{ID} {id}"])
                 cancellations[n] = Command("HMGET", cancelled, *fields, parse=any, read_only=True)
+            # The script says ``ROUTED`` for every id that has finished creating others. Runs and
+            # broadcasts, whose channel is ``PERSON``, may also have created some without being
+            # routed. Both are ordinary repeats (``CLAIMED``) unless a descendant was lost.
             if use is IdUse.ROUTED or (use is IdUse.CLAIMED and admissions[n][0].channel == PERSON):
                 losses[n] = Command("EXISTS", incomplete_key(self._prefix, id), read_only=True)
         if self._execute([*cancellations.values(), *losses.values()]):

@@ -163,19 +163,28 @@ class Cancellation:
         names_digest = self.kind == ID and kind_from_labels(id, PERSON, labels) is Kind.DIGEST
         if InternalLabels(labels).run is not None or names_digest:
             queued = min(queued, created_at)
+        # A notification with ``send_at`` has its own id in the label ``SCHEDULE``, and passes that
+        # label on to those that it creates. It is covered if it was already queued when the
+        # cancellation took effect. Otherwise it must have been stored before the cutoff for
+        # scheduled notifications, which is None if the cancellation spares them.
         if labels.get(SCHEDULE) in (id, *ancestor_ids(id, labels)):  # stored by send_at
             stored_at = min(queued, created_at) if labels[SCHEDULE] == id else queued
             limit = self._scheduled_limit
             was_queued = queued < (self.made_at or self.before)
             return was_queued or (limit is not None and stored_at < limit)
+        # The ordinary case.
         if queued < self.before:
             return True
+        # What was queued after the cutoff is covered only if a recurring schedule was publishing
+        # it.
         if REPLAY in labels:  # a replayed broadcast's run
             return False
         # A schedule that was firing at the cutoff goes on publishing for a moment, so compare the
         # occurrence's planned time. Its label is in UTC too, so the texts can be compared.
         before = self.before.astimezone(UTC).isoformat()
         is_firing = self.kind == SCHEDULE and InternalLabels(labels).run is None
+        # ``replanned`` is set on a send that replaces a stopped one, and says when that was
+        # planned.
         planned = InternalLabels(labels).replanned or labels.get("planned", before)
         return is_firing and planned < before
 
@@ -256,6 +265,9 @@ class CancellationSteps(LedgerBase):
         compare-and-set: if Redis has another entry than expected, the script returns that entry,
         and the write is repeated with the two merged.
         """
+        # Each pending item has the caller's cancellation, the merged one to write, and the two
+        # entries that Redis is expected to have: under the plain and under the hashed selector.
+        # After a mismatch, the script replies with Redis's time and the two actual entries.
         pending, lacks_replicas = [(each, each, ["", ""]) for each in cancellations], None
         while pending:
             stored = [self._logged(CANCEL, total, own.by, *seen) for own, total, seen in pending]
@@ -361,15 +373,21 @@ def selectors(
     if labels:
         internal = InternalLabels(labels)
         found += (f"{ID} {each}" for each in ancestor_ids(id, labels))
+        # An email to several recipients is one notification for each. The first one's id cancels
+        # them all.
         if internal.first_id and is_further_recipient(id, internal.first_id):
             found.append(f"{ID} {internal.first_id}")
+        # ``in_batch`` names the batch (a bulk send) if the label "batch" has another use, and
+        # ``person`` is the hash of the person to whom a workflow sends this message.
         found += [f"{BATCH} {internal.in_batch}"] if internal.in_batch else []
         found += [f"{RECIPIENT} {internal.person}"] if internal.person else []
         if internal.origin == id:  # a broadcast or an event has no real recipient
             recipient_key = ""
+        # A workflow's message belongs to the application and the batch of its run.
         id = internal.run or id
     if recipient_key:
         found.append(f"{RECIPIENT} {recipient_key}")
+    # Ids have the form ``APPLICATION:ID`` if sent with an API key, and ``BATCH:ROW`` in a batch.
     application, _, own_id = id.partition(":")
     if own_id:
         found.append(f"{APPLICATION} {application}")
@@ -382,6 +400,7 @@ def selectors(
         found.append(f"{LABEL} {name}={value}")
         if name in (BATCH, REPLAY, SCHEDULE):
             found.append(f"{name} {value}")
+        # A label that is not internal can also be cancelled for this application alone.
         elif own_id and is_own_label(name):
             found.append(f"{LABEL} {application}:{name}={value}")
     return found

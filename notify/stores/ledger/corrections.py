@@ -82,12 +82,17 @@ class CorrectionSteps(LedgerBase):
     """The methods of ``Ledger`` that change a record without a claim.
 
     They serve operators' commands, the scheduler and the archiver.
+
+    Each change is a Lua script that runs in the id's *partition*, its part of the ledger.
+    ``partition.own`` directs a command there, and ``partitions.confirm`` executes commands and
+    waits for the replicas. ``partition.stream`` has the results that wait for the SQL archive.
     """
 
     def replay(self, replays: Sequence[NewGeneration]) -> list[ReplayResult]:
         """Opens a new generation for each notification, each in one atomic step."""
 
         def parse(reply: Sequence[Any]) -> ReplayResult:
+            # The reply is the answer and the generation, and for "in flight" also the state.
             state = reply[2] if len(reply) > 2 else reply[0]
             return ReplayResult(answer=reply[0], generation=int(reply[1]), state=state)
 
@@ -138,6 +143,7 @@ class CorrectionSteps(LedgerBase):
         self, letter: DeadLetter, request_hash: str, kept: float
     ) -> Command[UnqueuedEnd]:
         """Like ``end_unqueued``, as a command for ``partitions.execute``."""
+        # ``entry`` is the record for the archive, which only a cancelled notification gets.
         id, channel, recipient = letter.id or "", letter.channel or "", letter.recipient or ""
         accepted, fields = letter.first_queued or letter.dead_at, letter.notification or {}
         entry = encode_entry(
@@ -159,6 +165,7 @@ class CorrectionSteps(LedgerBase):
             request_hash,
             f"{channel}.{letter.priority}",
             accepted.isoformat(),
+            # Short hashes of the template and the labels, by which the record can be searched for.
             tags(selectors(id, fields.get("template"), letter.labels)),
             NextStep(do="dead", reason=letter.reason, detail=letter.detail).to_json(),
             entry if letter.reason == Reason.CANCELLED else "",
@@ -179,10 +186,15 @@ class CorrectionSteps(LedgerBase):
         If the item has already ended as routed, which means that it was handed to the digest, its
         state becomes cancelled. Any other item is left to the worker that next claims it and finds
         the cancellation.
+
+        A digest that is closed, which means that it has stopped collecting items, gives up the item
+        only with ``even_if_closed``.
         """
         if not self.digests.withdraw(digest.id, id, even_if_closed=even_if_closed):
             return False
         entry = history = ""
+        # Build the item's new record and history for the archive, unless ``_max_backlog`` is 0,
+        # which means that results are not archived.
         if self._max_backlog and (item := self.digests.member(digest.id, id)):
             entry = encode_entry(
                 id=id,

@@ -38,6 +38,7 @@ return tonumber(redis.call('HGET', KEYS[1], 'counter')) or 0
 # counter is below the archive's.
 # KEYS: the hash with the counter.
 # ARGV: the archive's value
+# ``watch_restore`` does the comparison. Its "0:" skips another check, which is not needed here.
 _NEXT: Final = Script(
     WATCH_FUNCTIONS + "watch_restore(KEYS[1], '0:' .. ARGV[1]) return raise_counter(KEYS[1], 0)"
 )
@@ -59,6 +60,9 @@ class DurableCounters:
     Thread-safe. Methods raise ``LedgerUnavailable``, and skip a shard that is down. The argument
     ``archived`` has the rows of the archive's table ``meta``, which hold its copies of the
     counters. They must be read before the call.
+
+    ``partitions.all`` are the ledger's partitions, and ``partitions.home`` stands for the main
+    Redis. A partition's ``place`` routes commands to its shard, and is empty for the main Redis.
     """
 
     def __init__(self, partitions: Partitions) -> None:
@@ -77,6 +81,7 @@ class DurableCounters:
     def advance(self, archived: Mapping[str, int], settings: RedisSettings) -> dict[str, int]:
         """Raises the counters, waits until that is durable, and returns the archive's new rows."""
         partitions, home = self._partitions, self._partitions.home
+        # The main Redis chooses the new value, and a cluster's partitions then get the same one.
         value = int(partitions.run(home, _NEXT, [self._state], [archived.get(COUNTER, 0)]))
         shards, durable = [], [home]
         for own in partitions.by_shard().values() if partitions.cluster else ():
@@ -91,6 +96,8 @@ class DurableCounters:
         # Read the counters back: a server that was restarted or replaced during the wait reports
         # durability although it may lack the new value.
         kept = [each for each, found in self._read(durable).items() if found >= value]
+        # Publish the value in the field "durable". Workers remember it, and so notice a loss
+        # without asking the archive.
         if home in kept:
             partitions.run(home, _RAISE, [self._state], ["durable", 0, value])
         return dict.fromkeys(map(_row, kept), value)

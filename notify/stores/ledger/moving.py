@@ -51,6 +51,8 @@ MOVING: Final = "moving"
 # with a notification's id to its family on the target. A "note" records that an id was accepted.
 # Release 0.2 stored notes in the family "a", where only the string keys are notes; the other keys
 # belong to providers.
+# The families are "n" for records, "run" for the state of workflows, "fan-out" for the progress of
+# broadcasts, and "again" for messages that are kept for a resend through another provider.
 _OF_IDS: Final = {each: each for each in ("n", "note", "run", "fan-out", "again")} | {"a": "note"}
 _LOCK_SECONDS: Final = 30
 _KEYS_PER_SCRIPT: Final = 100
@@ -173,6 +175,8 @@ class LedgerMove:
         self._settings = settings
         self._drain = drain
         self._on_copied = on_copied
+        # A *side* is one of these two sets of partitions. ``side.all`` lists them, and
+        # ``side.confirm`` executes commands in one of them and waits for its replicas.
         self._home = Partitions(redis, prefix=prefix, replicas=replicas, at_home=True)
         self._cluster = Partitions(redis, prefix=prefix, replicas=replicas, moving=True)
         assert self._cluster.cluster is not None
@@ -192,8 +196,10 @@ class LedgerMove:
             location, origin = self._state()
             if location != MOVING:
                 origin = location
+                # Finish the cleanup of an earlier move that was killed after its commit.
                 self._delete(self._home if location == CLUSTER else self._cluster)
             if location != to:
+                # Close both sides, archive the waiting results, copy, commit, and clean up.
                 self._check(source, target)
                 self._close(origin)
                 stream = RecordStream(self._redis, prefix=self._settings.prefix, of=source)
@@ -210,6 +216,8 @@ class LedgerMove:
         text = self._redis.run(_STATE, [self._home.home.marker])
         if text is None:  # Home is new, or has lost its keys.
             cluster = self._cluster
+            # Ask the cluster instead. A saved marker there shows an unfinished move, and an open
+            # marker shows that it has the ledger.
             if any(self._ask(cluster, each, "EXISTS", _closed(each)) for each in cluster.all):
                 return MOVING, CLUSTER
             kinds = [self._ask(cluster, each, "TYPE", each.marker) for each in cluster.all]
@@ -256,6 +264,9 @@ class LedgerMove:
         family: str,
         keys: Sequence[str],
     ) -> None:
+        # Read the source's values, and group them by their partition on the target. Keys of the
+        # family ``COMPACTED`` are hashes with the tombstones of many ids, so each tombstone is
+        # placed on its own. Keys of any family that is not named here are not copied.
         pages: dict[Partition, dict[str, str]] = defaultdict(dict)
         if family == COMPACTED:
             for key in keys:
@@ -268,6 +279,7 @@ class LedgerMove:
                     own = target.of(id)
                     text = json.dumps([left, value], ensure_ascii=False)
                     pages[own][f"{own.prefix}:{_OF_IDS[family]}:{id}"] = text
+        # Write each group to the target.
         commands: list[Command[Any]] = []
         for own, page in pages.items():
             if family != COMPACTED:
@@ -289,6 +301,10 @@ class LedgerMove:
         def values(name: str) -> list[int]:
             return [int(each[name]) for each in former if name in each]
 
+        # A marker's fields serve to detect lost data. ``INTACT_SINCE`` is the time since which no
+        # key was lost, so the latest one holds. ``STEPS`` counts writes, and must not fall, or
+        # workers would assume a loss. ``AT_RISK`` (possible duplicates) and ``DROPPED`` (results
+        # that were never archived) are statistics, whose sums go to one partition only.
         since = max(values(MarkerField.INTACT_SINCE), default=round(time.time() * 1000))
         fields = [MarkerField.STEPS, max(values(MarkerField.STEPS)) + 1]
         fields += [MarkerField.INTACT_SINCE, since]
@@ -330,7 +346,11 @@ class LedgerMove:
         self._ask(self._home, home, "DEL", _closed(home))
 
     def _keys(self, side: Partitions) -> Iterator[tuple[Partition, str, list[str]]]:
-        """Yields all keys of the ledger but the markers, in pages of one partition and family."""
+        """Yields all keys of the ledger but the markers, in pages of one partition and family.
+
+        The family "" has the keys that are deleted without being copied: the number of tombstone
+        hashes, the stream of results, and the workers' registrations.
+        """
         for own in side.by_shard().values():
             for page in side.scan(own, "*"):
                 self._renew()

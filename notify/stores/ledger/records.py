@@ -102,7 +102,13 @@ _encode: Final = json.JSONEncoder(ensure_ascii=False).encode
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LedgerEntry:
-    """Everything the ledger knows of one notification."""
+    """Everything the ledger knows of one notification.
+
+    ``state`` is "sending", "waiting", "dead" or "unknown", or for a finished record "sent",
+    "routed" (it has created other notifications), "skipped" or "cancelled". ``lease_until`` is when
+    a worker's claim, its exclusive right to send, ends. ``step`` is what follows the latest
+    attempt, ``attempts`` is the history, and ``queue`` is "CHANNEL.PRIORITY".
+    """
 
     id: str
     state: str
@@ -155,6 +161,7 @@ class LedgerEntry:
         """The record as a ``Progress``, from which the status that users see is derived."""
         reason = self.step.reason if self.step and self.step.do == "dead" else ""
         is_replayed = self.state == "waiting" and self.step is None  # no attempt since the replay
+        # A worker that gives up its claim sets the end of the lease to zero, which is ``EPOCH``.
         is_released = self.state == "sending" and self.lease_until == EPOCH  # nothing was sent
         if self.state in ("dead", "unknown"):
             state = State.FAILED
@@ -180,6 +187,17 @@ def read_attempt(stored: dict[str, Any]) -> dict[str, Any]:
     return stored
 
 
+# The script ``READ`` replies with a record's form, and then its contents: "none" alone, "hash" with
+# the fields and values, or "string" with the text of a finished record. That text has these parts,
+# of which empty ones at the end may be missing:
+#
+#     v1|generation|attempt|content hash|time|provider|provider's id|earlier hashes|tags
+#
+# If the notification has ended without a send, the provider is replaced by ``CLOSED`` and the
+# state, as in "=routed". For a run (one workflow sent to one person), the provider's id is replaced
+# by the suffixes of its messages' ids.
+
+
 def _final_state(provider: str) -> str:
     """Returns a finished record's state, which replaces the provider's name unless it was sent."""
     return provider.removeprefix(CLOSED) if provider.startswith(CLOSED) else "sent"
@@ -194,7 +212,11 @@ def read_run_messages(id: str, reply: Sequence[str]) -> list[str]:
 
 
 def read_identity(reply: Sequence[str]) -> tuple[str, str]:
-    """Returns a record's ``EARLIER_HASHES`` and ``TAGS`` from the reply of the script ``READ``."""
+    """Returns a record's ``EARLIER_HASHES`` and ``TAGS`` from the reply of the script ``READ``.
+
+    The first are the hashes besides the content hash that identify a duplicate, such as that of the
+    request. The tags are short hashes of the template and the labels.
+    """
     form, *values = reply
     if form == "string":
         hashes, tags, *_ = *values[0].split("|")[7:], "", ""
@@ -287,6 +309,7 @@ class SummaryReads:
 
 def read_summary(reply: Sequence[Any]) -> RecordSummary:
     """Parses the reply of the script ``SUMMARIES`` for a record that exists."""
+    # A finished record comes as "sent" and its text, and any other as six fields of its hash.
     if reply[0] == "sent":
         parts = reply[1].split("|")
         generation, attempt, content_hash = parts[1:4]

@@ -76,18 +76,23 @@ class RecoverySteps(LedgerBase):
 
     def has_entries(self) -> bool:
         """Returns whether any notification has a record, or the API's note that it was accepted."""
+        # Records have keys like ``PREFIX:n:ID``, and notes have ``PREFIX:note:ID``.
         return any(any(self.partitions.scan_ids(family)) for family in ("n", "note"))
 
     def unsent(self) -> Iterator[tuple[int, list[UnsentRecord]]]:
         """Yields each page's size, and its records that are unfinished, failed or have children."""
         for ids in self.partitions.scan_ids("n"):
             found = []
+            # A partition is the part of the ledger that one script can reach. On a Redis cluster
+            # there are several.
             for partition, own in self.partitions.group(ids).items():
                 for start in range(0, len(own), _RECORDS_PER_SCRIPT):
                     keys = [*map(partition.key, own[start : start + _RECORDS_PER_SCRIPT])]
                     for key, *reply in self.partitions.run(partition, scripts.UNSENT, keys):
                         id = key.removeprefix(partition.key(""))
                         if record := read_record(id, reply):
+                            # A finished record lists its children, and any other has them in its
+                            # history.
                             children = read_run_messages(id, reply) or message_ids(record.attempts)
                             found.append(UnsentRecord(record, children))
             yield len(ids), found
@@ -118,7 +123,7 @@ class RecoverySteps(LedgerBase):
     def mark_incomplete(self, ids: Collection[str], kept: float) -> None:
         """Records for ``kept`` seconds that a notification created by each of these ids was lost.
 
-        These marks are read when the request is repeated; see ``families``.
+        When the request is repeated, the mark shows that there is something to rebuild.
         """
         keys = (incomplete_key(self._prefix, id) for id in ids)
         if ids:
@@ -133,16 +138,21 @@ class RecoverySteps(LedgerBase):
 
 
 def _end_command(partition: Partition, final: FinalState) -> Command[int]:
+    """Returns the call of the Lua script that writes a final state, if the record is unchanged."""
     record, seen = final.record, final.seen
+    # Keep the history of earlier generations, which are earlier sends under the same id.
     earlier = [e for e in (seen.attempts if seen else ()) if e["generation"] < record.generation]
     arguments = (
+        # The version of the entry that was read. The script compares it with the present one.
         f"{seen.generation}|{seen.attempt}|{round(micros(seen.changed_at) / 1000)}" if seen else "",
         final.content_hash or scripts.ANY_CONTENT,
         final.request_hash,
         record.generation,
+        # The script stores a success as one string, and a failure as a hash with ``_fields``.
         _sent_parts(record),
         json.dumps(_fields(final)),
         "\n".join(map(json.dumps, [*earlier, *record.attempts])),
+        # The entry for the Redis stream from which results are copied to the SQL archive.
         "" if final.is_archived else _stream_entry(record),
         max(1, milliseconds(final.kept)),
     )
@@ -159,6 +169,7 @@ def _sent_parts(record: NotificationRecord) -> str:
     if record.state in DEAD_STATES:
         return ""
     time = micros(record.sent_at or record.changed_at) // 1000
+    # The closed states are routed and skipped, in which no provider was called.
     if record.state not in CLOSED_STATES:
         return f"{time}|{provider_parts(record.provider or '', record.provider_id or '')}"
     suffixes = (each.removeprefix(f"{record.id}:") for each in message_ids(record.attempts))
@@ -166,6 +177,7 @@ def _sent_parts(record: NotificationRecord) -> str:
 
 
 def _fields(final: FinalState) -> dict[str, str]:
+    """Returns the fields of the Redis hash that stores a failed or cancelled notification."""
     record, labels = final.record, dict(final.record.labels)
     step = NextStep(do="dead", reason=record.reason or Reason.UNKNOWN_OUTCOME)
     details = {"recipient": record.recipient, "template": record.template, "labels": labels}
@@ -177,6 +189,8 @@ def _fields(final: FinalState) -> dict[str, str]:
         RecordField.TAGS: tags(selectors(record.id, record.template, labels)),
         RecordField.DETAILS: json.dumps(details),
     }
+    # Mark the dead letter as still to be published, so that a later copy of the message becomes it.
+    # A lost notification is sent instead, and a cancelled one needs no letter.
     if not (final.has_letter or record.reason == Reason.LOST or record.state is State.CANCELLED):
         fields[RecordField.UNPUBLISHED] = "1"
     return fields

@@ -43,6 +43,7 @@ class ProviderStatus:
     """Whether an urgent first attempt may ignore the provider's breaker, if no other provider can
     take it."""
     quota_reached: bool = False
+    """Whether a rolling quota, such as "100/h", has no room. The daily cap is separate."""
     has_accounts: bool = False
     """Whether the provider sends only for tenants, each of which has its own account there."""
 
@@ -53,7 +54,12 @@ class ProviderStatus:
 
 
 def status_of(provider: AnyProvider, state: ProviderState, *, urgent: bool) -> ProviderStatus:
-    """Returns a provider's status for urgent notifications, or for the others."""
+    """Returns a provider's status for urgent notifications, or for the others.
+
+    ``state.mode`` is the operator's choice: enabled, draining or disabled. ``state.refusing`` says
+    that the breaker has opened only because the provider answered with errors or refusals, and not
+    because of an outage. An urgent message may then still get through.
+    """
     exhausted = _is_exhausted(provider.limits, state, urgent)
     return ProviderStatus(
         name=provider.name,
@@ -69,6 +75,8 @@ def _is_exhausted(limits: LimitSettings, state: ProviderState, urgent: bool) -> 
     """Returns whether the daily cap is used up. Part of the cap is reserved for urgent sends."""
     if limits.daily is None:
         return False
+    # ``daily_normal`` is the part of ``daily_used`` that was not urgent, and ``for_normal`` gives
+    # the part of the cap that such sends may use.
     only_for_urgent = state.daily_normal >= limits.for_normal(limits.daily)
     return state.daily_used >= limits.daily or (only_for_urgent and not urgent)
 

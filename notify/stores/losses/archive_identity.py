@@ -30,6 +30,9 @@ def has_history(archived: Mapping[str, int]) -> bool:
     """Whether an archive has been used, so that it may have something that Redis lacks.
 
     ``archived`` are the rows of the archive's table ``meta``.
+
+    ``LAST_CHANGE`` is the number of its last change. ``COUNTER`` is its copy of a counter in Redis,
+    which is stored once the two have been used together.
     """
     return bool(archived.get(LAST_CHANGE) or archived.get(COUNTER))
 
@@ -40,6 +43,7 @@ def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:
     Redis must then be restored from it, however far Redis's position had advanced in the other
     archive.
     """
+    # ``EARLIER_ARCHIVE`` is the identity of all archives that release 0.5 or earlier has created.
     return has_history(archived) and noted not in (None, archived.get(IDENTITY, EARLIER_ARCHIVE))
 
 
@@ -48,6 +52,11 @@ def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:
 # archive has a history, it also begins a hold and the restore from that archive. ARGV: the
 # identity, a new random version of the hash, 1 if the archive has a history, and the last change
 # number of the archive's notification records.
+#
+# The script uses these further fields: ``archive`` is the saved identity, ``recopy`` requests the
+# copy, and ``seen`` is the position from before the loss. ``records`` is the *checkpoint*, Redis's
+# copy of the change number of the archive's records. An archive with a lower checkpoint is taken to
+# be restored from a backup, until ``notify recover`` has run.
 ADOPT_ARCHIVE: Final = Script(
     WATCH_FUNCTIONS
     + """
@@ -70,6 +79,12 @@ redis.call('HSET', state, 'position', former or 0, 'seen', position or 0,
 # ``family`` is the subject's key prefix. The newer side wins, but a person's choices and a
 # suppression's causes that only the older side has are kept, unless the subject was removed or
 # erased since.
+#
+# A suppression blocks an address, and has a field for each cause, such as a bounce. It also has a
+# description, which dates from ``since``, and has a ``scope`` if it blocks only optional messages.
+# The side that blocks more supplies the description. ``locked`` is the time of the latest STOP or
+# complaint. ``FOLLOWING`` is the family of people's subscriptions to topics, and ``erased`` marks
+# an erased person.
 MERGE_FUNCTIONS: Final = f"""
 -- Returns a subject's fields, from those of the two stores. The newer store decides, but a choice
 -- that only the older has stays, and so do the causes of a suppression.

@@ -59,6 +59,9 @@ def _convert_firings(connection: sa.Connection) -> None:
 
     Its JSON must begin with the key ``schedule``, because queries find those batches by that
     prefix.
+
+    A *firing* is one such start. The source has the schedule's name, the planned time, and the
+    schedule's definition, which 0.1 called ``spec``.
     """
     query = sa.text("SELECT name, source FROM batches WHERE source LIKE :start")
     for name, source in connection.execute(query, {"start": '{"kind": "schedule"%'}).all():
@@ -70,6 +73,7 @@ def _convert_firings(connection: sa.Connection) -> None:
             "schedule": old["schedule"],
             "planned": old["planned"],
             "definition": json.dumps(definition, separators=(",", ":")),
+            # The commit of release 0.1. ``schedules.old_snapshots`` recognizes old batches by it.
             "release": "4202b41",
         }
         details = {key: old[key] for key in ("actual", "host", "why") if key in old}
@@ -79,6 +83,9 @@ def _convert_firings(connection: sa.Connection) -> None:
 def _convert_replays(connection: sa.Connection) -> None:
     """Merges each replay (a resending of dead letters) from ``replay_runs`` into its batch."""
     for run in connection.execute(sa.text("SELECT * FROM replay_runs")).all():
+        # ``wanted`` selects the letters, ``edits`` are changes to them, and ``terms`` are the
+        # replay's options. Add two options, switched off, and move two others to where they are
+        # read.
         terms = json.loads(run.terms) | {"breaker_closed": False, "cancelled": False}
         terms["edits"] = {name: terms.pop(name) for name in ("provider", "expires_in")}
         replay = {"wanted": json.loads(run.wanted), "edits": json.loads(run.edits), "terms": terms}
@@ -94,7 +101,10 @@ def _convert_replays(connection: sa.Connection) -> None:
 
 
 def _detach_single_replays() -> None:
-    """Removes the foreign key of ``replays``, which would block the purge of dead letters."""
+    """Removes the foreign key of ``replays``, which would block the purge of dead letters.
+
+    That table is 0.1's log of replays of single letters. It is rebuilt without the key.
+    """
     op.execute("CREATE TABLE converting AS SELECT * FROM replays")
     op.drop_table("replays")
     op.create_table(

@@ -29,11 +29,16 @@ def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> lis
     its note behind, and a snapshot of Redis contains old notes. This function therefore waits some
     seconds, until each note is renewed or expires.
     """
+    # An archive's identity is a number that its copies share, and its location stands for its file
+    # or database. ``read`` returns the archivers' notes, and which archive Redis belongs to.
     identity, first = identity_of(meta), stores.archivers.read()
     if not any(copies or each.identity != identity for each in first.notes):
         return []
     location, roll = archive_location(stores.settings.archive.url), first
+    # ``owners`` are the working archivers of the archive that Redis belongs to, if that is not this
+    # one. ``rivals`` also include those at other locations that use a copy of this one.
     while rivals := (roll.rivals if copies else roll.owners)(identity, location):
+        # A note that differs from the first reading has been renewed, so its archiver is alive.
         if live := [each for each in rivals if each not in first.notes]:
             return live
         time.sleep(_PAUSE)
@@ -46,6 +51,8 @@ def find_conflict(stores: Stores, meta: Mapping[str, int], *, copies: bool = Fal
 
     ``meta`` holds the rows of the archive's ``meta`` table.
     """
+    # An archiver stores the row ``WAITED_FOR`` if it had to stand by because another archive was in
+    # use. That conflict can outlast the other archiver, and ``notify recover`` then has to end it.
     has_waited = WAITED_FOR in meta and stores.archivers.read().needs_recover(
         meta, archive_location(stores.settings.archive.url)
     )
@@ -74,6 +81,9 @@ def require_no_rival(stores: Stores) -> None:
 
 
 def end_waiting(stores: Stores) -> None:
-    """Clears this archive's stored conflict, so that its waiting archivers can start."""
+    """Clears this archive's stored conflict, so that its waiting archivers can start.
+
+    The stored conflict is the row ``WAITED_FOR``; see ``find_conflict``.
+    """
     stores.archivers.record_location(archive_location(stores.settings.archive.url))
     delete_meta(stores.database, WAITED_FOR)

@@ -51,6 +51,9 @@ def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[For
     Only ordinary messages are checked. A workflow or a broadcast gets an empty forecast, because
     its addresses are chosen later.
     """
+    # For each message, prepare the Redis reads of its address's status (suppressed or erased), and
+    # of its person, tenant and topics. A ``PLAIN`` one is content for one address, and a
+    # ``MESSAGE`` is one that a workflow has made.
     judged = {
         index: (
             each,
@@ -66,6 +69,7 @@ def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[For
     commands = [each for _, own, reads in judged.values() for each in (own, *reads.commands)]
     # If Redis is being restored, missing data may come back, and a worker would wait for it.
     now, restoring = site_now(), stores.ledger.restore.check(*commands)
+    # Put the replies into the form that a worker passes to ``judge``.
     retentions, allowlist = stores.settings.retentions(), stores.settings.allowlist.in_force
     for index, (notification, status, reads) in judged.items():
         channel = stores.settings.channel(notification.channel)
@@ -98,7 +102,10 @@ def run_forecast(run: Notification, stores: Stores) -> Forecast:
 
 
 def _forecast(facts: ClaimFacts) -> Forecast:
+    """Turns the worker's verdict into a forecast."""
     verdict = judge(facts)
+    # If the tenant's sender address has changed, a worker queues the message again with the new
+    # one. Judge that updated message.
     if isinstance(verdict, NewSender):
         verdict = judge(replace(facts, envelope=verdict.envelope))
     if isinstance(verdict, PermanentFailure):
@@ -115,8 +122,12 @@ def _is_not_stored(facts: ClaimFacts) -> bool:
     """
     message, person = facts.envelope.notification, facts.person
     channel = message.channel
+    # There is nothing to compare if no person is stored, or if the channel's recipients are
+    # people's ids and not addresses.
     if not (person and person.stored) or recipient_kind(channel) is PERSON_ID:
         return False
     own = {hash_recipient(channel, each) for each in person.recipients(channel)}
+    # A workflow sets ``stored`` in a message's labels if it took the address from the stored
+    # person.
     is_given = not Conditions.of(message.labels).stored
     return is_given and hash_recipient(channel, message.recipient) not in own

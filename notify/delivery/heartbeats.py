@@ -26,6 +26,10 @@ def deliver_heartbeat(
     A heartbeat that cannot be delivered is dropped and not retried, because the next one comes
     soon, and a missing heartbeat is what raises the alarm. Raises ``PauseQueue`` if Redis is down,
     as a real notification would.
+
+    ``pipeline`` has the queue's providers and its ledger (the state of notifications in Redis).
+    ``redelivered`` says that RabbitMQ has handed the message out before. ``on_trial`` says that it
+    was taken from a paused queue to test the providers, and it then reserves none.
     """
     notification, providers = envelope.notification, pipeline.providers
     if notification.expired(pipeline.now()):
@@ -37,6 +41,7 @@ def deliver_heartbeat(
     if availabilities.isdisjoint({Availability.USABLE, Availability.ON_TRIAL}):
         return Handled.DROPPED
     is_usable = Availability.USABLE in availabilities and not on_trial
+    # The terms say how long the claim lasts (``lease``), and how long Redis keeps its record.
     terms = replace(pipeline.terms, retention=max(HEARTBEAT_RETENTION, 2 * pipeline.terms.lease))
     try:
         # Reserve only what is free at once. Waiting for a rate limit, or taking a half-open
@@ -53,7 +58,7 @@ def deliver_heartbeat(
         finally:
             if reserved is not None:
                 providers.release(reserved)
-        if not isinstance(claim, Claimed):
+        if not isinstance(claim, Claimed):  # for example, it is a duplicate
             return Handled.SKIPPED
         recorded = pipeline.ledger.record_sent(
             notification.id,
@@ -62,8 +67,9 @@ def deliver_heartbeat(
             acceptance=Accepted(provider="heartbeat"),
             retention=terms.retention,
         )
-    except ShardUnavailable:
+    except ShardUnavailable:  # Only one shard of a Redis cluster is down, so the queue goes on.
         return Handled.DROPPED
     except LedgerUnavailable as error:
         raise PauseQueue(str(error)) from error
+    # ``LATE`` means that the claim had ended before the result was recorded.
     return Handled.SETTLED if recorded else Handled.LATE

@@ -56,13 +56,21 @@ _REUSED: Final = "The id was used with another recipient, other content or anoth
 _IN_THE_PAST: Final = "is in the past (if you have sent this id before, look it up first)"
 _BEFORE_ANY_EXPIRY: Final = datetime.min.replace(tzinfo=UTC)
 _SCHEDULE_FIELDS: Final = {"at": "send_at", "expires_after": "expires_at"}
+# The uses of an id whose original request has already ended, each with the state to report. A
+# ``ROUTED`` one has finished creating other notifications, as a workflow creates messages.
+# ``FAILED`` and ``UNKNOWN`` are states that ``notify recover`` has set after a loss of data.
 _ENDED: Final = {
     IdUse.CANCELLED: State.CANCELLED,
     IdUse.ROUTED: State.ROUTED,
     IdUse.FAILED: State.FAILED,
     IdUse.UNKNOWN: State.UNKNOWN,
 }
+# The uses whose own message may have been lost with a queue. The repeat is published: for ``LOST``
+# to be sent, and for the other two only to replace a lost dead letter (the stored copy of a
+# failure).
 _WITHOUT_MESSAGE: Final = (IdUse.LOST, IdUse.FAILED, IdUse.UNKNOWN)
+# The uses in which a notification that the original has created was lost. The repeat is published,
+# so that it creates that notification again.
 _INCOMPLETE: Final = (IdUse.ROUTED, IdUse.INCOMPLETE)
 # Seconds for which the ids of test keys, which send nothing, are remembered. The time is short
 # because no rate limit bounds the number of those ids.
@@ -110,6 +118,10 @@ class Submission:
     ``submit`` may have set ``error`` already, for a request that is invalid now but may repeat one
     that was accepted earlier: its time has passed, or its template has changed. ``notification`` is
     None if it could not be built. ``schedule`` is set if the request is for a later time.
+
+    Besides the values in this module's constants, such as ``_ENDED``, ``use`` can be ``NEW``,
+    ``CONFLICT`` (a different request has the id), ``PENDING`` (the same request is being
+    published), ``ACCEPTED`` (it is queued or scheduled) or ``CLAIMED`` (a worker has had it).
     """
 
     admission: Admission
@@ -118,6 +130,7 @@ class Submission:
     timed: SendRequest | None = None
     """The request, if it has a ``send_at``."""
     zone: str | None = None
+    """The time zone in which the request has given its ``send_at``, if it names one."""
     other_hash: str = ""
     """A second request hash, under which the same MIME email may have been accepted earlier."""
     use: IdUse = IdUse.NEW
@@ -214,6 +227,8 @@ def submit_authorized(
         at=now,
         send_at=request.send_at,
     )
+    # Build the notification. Expiry is checked further down, and a failure here is only kept as the
+    # submission's error, because the request may turn out to repeat an accepted one.
     try:
         notification = prepare(build(request, templates), settings, now=_BEFORE_ANY_EXPIRY)
     except (InvalidNotification, ConfigError) as error:
@@ -229,6 +244,7 @@ def submit_authorized(
         if notification.kind is Kind.BROADCAST:
             notification = accepted_from(key, notification, now)
     notification.with_trace(trace)
+    # Make the note. It lasts until the request is due, and then for the channel's retention.
     seconds = settings.channel(notification.channel).send.retention
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
     admission = admit(
@@ -250,6 +266,7 @@ def submit_authorized(
         submission.zone = request.zone
         offset = offset_at(request.send_at, load_zone(request.zone))
         submission.admission = replace(admission, offset=offset)
+    # Check the times, and plan a schedule if the request is for later.
     if notification.expired(now):
         submission.error = InvalidNotification("expires_at", _IN_THE_PAST)
     elif request.has_passed(now) and not _may_be_late(request, notification, written_at, now):
@@ -303,12 +320,14 @@ def accept(
         for each in new[allowance.granted :]:
             each.error = rate_exceeded(key, allowance)
     if not is_test:
+        # Prepare the repeats, and publish or schedule them together with the new requests.
         repeats = [each for each in repeats if _is_planned_again(each, scheduler)]
         _backdate([each for each in repeats if each.admission.send_at is None], admissions)
         allowed = [each for each in new if each.error is None] + repeats
         _publish([each for each in allowed if each.schedule is None], publish)
         _schedule([each for each in allowed if each.schedule is not None], scheduler, waits)
         new += (each for each in repeats if each.use is IdUse.LOST and each.schedule is not None)
+    # Mark each reserved id as accepted, or free it if its request has failed.
     admissions.settle((each.admission, each.error is None) for each in new)
     for follower, first in followers:
         follower.error = first.error
@@ -333,6 +352,7 @@ def accept_together(
         admissions = admissions.for_test_keys
     first, others = submissions[0], submissions[1:]
     new, repeats, _ = _reserve([first], admissions)
+    # With the label ``first_id``, cancelling the first recipient's id cancels all recipients.
     if first.use is IdUse.CANCELLED and InternalLabels(first.admission.labels).first_id:
         # A cancellation covers only what was accepted before it. So recipients that an outage left
         # out of the original request would escape it if they were published now.
@@ -392,6 +412,8 @@ def _reserve(
         elif use == IdUse.ACCEPTED:
             # Publish the repeat anyway, in case the first message was lost although its note
             # exists. If both arrive, the worker drops the second.
+            # A scheduled one can be lost in that way only with a cluster, which has the notes while
+            # the main Redis has the schedules.
             may_be_lost = each.schedule is not None and admissions.may_outlast_schedules
             if each.admission.send_at is None or may_be_lost:
                 repeats.append(each)

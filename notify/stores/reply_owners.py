@@ -28,6 +28,8 @@ def bound_provider(
     """Returns the provider with a tenant's values and secrets, or None if it has no such account.
 
     Raises ``ConfigError`` if the account cannot be decrypted, or no longer fits the provider.
+
+    A ``ProfileProvider`` is the settings of a provider that is reached through a vendor's HTTP API.
     """
     _require_restored(stores)
     if (stored := stores.tenants.get(tenant).account(provider.name)) is None:
@@ -59,9 +61,14 @@ def with_tenant(stores: Stores, reply: _Reply) -> _Reply | None:
 
     Returns None for a text to a number that no tenant has, if the provider does not pass on such
     texts.
+
+    A ``Reply`` is a STOP or a START, and a ``ReplyText`` is a reply's text, which may be passed on
+    to an application. ``receivers`` identifies the number that was replied to, and is set only
+    while the lookup is still to be done.
     """
     if not reply.receivers:
         return reply
+    # Providers on one vendor account can share a URL, so the number may be at any of them.
     providers = providers_at_url(stores.settings, reply.channel, reply.provider)
     owner = find_owner(stores, reply.channel, providers, reply.receivers)
     reply = replace(reply, receivers=())
@@ -69,6 +76,8 @@ def with_tenant(stores: Stores, reply: _Reply) -> _Reply | None:
         reply = replace(reply, provider=owner.provider.name, tenant=owner.tenant)
     if isinstance(reply, Reply) or not providers:
         return reply
+    # A text also needs its provider's callbacks (webhooks to applications): the default one, and
+    # those that get the reply instead if the answered message has named them.
     provider = owner.provider if owner else providers[0]
     if not (owner or forwards_unknown(provider)):
         return None

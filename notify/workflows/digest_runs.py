@@ -21,17 +21,24 @@ def route_of(like: Notification) -> dict[str, Any]:
 
     They are stored as JSON.
     """
+    # ``to`` overrides the person's stored data. ``PASSED_FIELDS`` are those that a run hands on to
+    # its emails and push messages, such as the sender. ``channels`` limits the run to some
+    # channels, and ``conditional`` says that its workflow has conditions.
     names = "recipient", "template_version", "to", "tenant", "callback", *PASSED_FIELDS
     route = {
         name: value
         for name in (*names, "channels", "conditional")
         if (value := getattr(like, name))
     }
+    # ``via`` describes the broadcast (one workflow for many people) that a run came from. The route
+    # keeps only whether there was one.
     return route | {"via": bool(like.via)}
 
 
 def digest_run(digest: Digest, route: Mapping[str, Any]) -> Notification:
     """Returns the digest's run. ``route`` is a result of ``route_of``."""
+    # If the route came from a broadcast, the digest counts as part of one that was due when the
+    # digest began to collect items.
     via = BroadcastOrigin(due=digest.opened_at).to_dict() if route["via"] else {}
     return Notification(
         **{**route, "via": via},
@@ -45,4 +52,5 @@ def digest_run(digest: Digest, route: Mapping[str, Any]) -> Notification:
 
 
 def digest_labels(tenant: str | None) -> dict[str, str]:
+    """Returns the labels that mark a run as a digest, and name its tenant (customer) if any."""
     return {DIGEST_LABEL: "true"} | ({TENANT_LABEL: tenant} if tenant else {})

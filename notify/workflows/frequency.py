@@ -30,7 +30,12 @@ from notify.workflows.evaluation import Evaluation
 
 
 class Frequency:
-    """Applies ``at_most`` on behalf of the router. Thread-safe. Raises ``LedgerUnavailable``."""
+    """Applies ``at_most`` on behalf of the router. Thread-safe. Raises ``LedgerUnavailable``.
+
+    The ``ledger`` is the state of notifications in Redis, and also stores the places. An
+    ``Evaluation`` is the router's state during one pass over a run. ``retention`` is the seconds
+    within which a waiting run must be evaluated again to be sure of keeping its place.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -43,9 +48,13 @@ class Frequency:
         if (rule := _rule(evaluation)) is None:
             return None
         state, now = evaluation.state, evaluation.now
+        # ``always`` has the stored messages that are sent regardless of the steps, and ``steps``
+        # the steps taken so far. A replay raises the generation above 1.
         has_begun = state.always or state.steps or message_ids(evaluation.history)
         if has_begun or evaluation.envelope.generation > 1:
             return None
+        # Ask for a place. If there is none, ask again after marking the waiting rivals that have in
+        # fact ended. A place is ``DONE`` once its run has sent or ended.
         rivals = self._take(evaluation, rule, retention, runs=rule.runs)
         waiting = [id for id, place in rivals.items() if place.stage is not Stage.DONE]
         records = self._ledger.records(waiting) if waiting else {}
@@ -76,6 +85,11 @@ class Frequency:
         ended: Collection[str] = (),
         has_ended: bool = False,
     ) -> dict[str, Place]:
+        """Takes or updates the run's place. Returns the rivals' places if it gets none.
+
+        ``runs`` is the number of places, or None for no limit. The rivals in ``ended`` are first
+        marked as ``DONE``, and ``has_ended`` says that this run itself has ended.
+        """
         return self._ledger.places.take(
             _group(evaluation, rule),
             evaluation.run.id,
@@ -91,6 +105,8 @@ class Frequency:
         """Whether a rival has ended, or a cancellation will end it at its next evaluation."""
         if rival is None or rival.state not in (State.SENDING, State.WAITING):
             return True
+        # Look up the cancellations of the rival's id, template, labels or person. Each covers only
+        # what was accepted before it.
         labels = rival.details.get("labels") or {}
         own = selectors(rival.id, evaluation.run.template, labels, evaluation.person.key)
         queued = datetime.fromisoformat(rival.first_queued)
@@ -137,6 +153,10 @@ def _group(evaluation: Evaluation, rule: AtMost) -> str:
 
 
 def _place(evaluation: Evaluation, has_ended: bool) -> Place:
+    """Returns the run's place: the time of its message (0 if it has none), and its stage.
+
+    Waiting runs that are not urgent do not count against a run in the stage ``URGENT``.
+    """
     state = evaluation.state
     if first := next((each for each in state.steps if each.messages), None):
         return Place(first.started_at, Stage.DONE)

@@ -38,6 +38,11 @@ class Renderer:
     """Renders a run's messages and evaluates conditions, with a template version that fits.
 
     Thread-safe. Methods raise ``LedgerUnavailable``.
+
+    ``workflows`` loads the versions of templates. An ``Evaluation`` is the router's state during
+    one pass over a run. Its ``template`` is the newest version, and ``accepted`` are the versions
+    that the run was validated against. Its ``items`` are the variables of each of a digest's items,
+    or else only the run's.
     """
 
     def __init__(self, workflows: Workflows, settings: Settings) -> None:
@@ -66,12 +71,17 @@ class Renderer:
         """Whether a rule's condition is true or absent. Raises ``InvalidNotification``."""
         if (condition := rule.condition) is None:
             return True
+        # The condition belongs to the version that the run's steps come from, which is an earlier
+        # one (``steps_version``) if the newest steps need something that this run lacks.
         template = evaluation.steps_version or evaluation.template
         holds = partial(
             template.conditions.holds, condition, person=evaluation.person, tenant=evaluation.tenant
         )
+        # A digest's conditions get no variables, and others need none if they name none.
         if evaluation.digest or not template.conditions.variables:
             return holds({})
+        # Otherwise check the variables with a version that accepts them, and pass on those that the
+        # condition's version declares.
         fitting = self.newest_fitting(evaluation, for_digest=False) or template
 
         def with_variables() -> bool:
@@ -83,7 +93,11 @@ class Renderer:
     def build(
         self, evaluation: Evaluation, step: FixedStep
     ) -> dict[str, Notification | ConfigError | InvalidNotification]:
-        """Returns each of the step's messages by its id, or why it cannot be built."""
+        """Returns each of the step's messages by its id, or why it cannot be built.
+
+        ``step`` is the stored step, which has the channel and recipient of each message. A
+        channel's content is rendered once, and reused for its further recipients.
+        """
         builder = MessageBuilder(evaluation, step, self._settings)
         built: dict[str, Notification | ConfigError | InvalidNotification] = {}
         contents: dict[str, RenderedContent] = {}
@@ -97,6 +111,8 @@ class Renderer:
                 built[id] = error
             else:
                 built[id], contents[channel] = rendered
+                # If default texts had to replace those of the tenant (a customer organization),
+                # keep an event about that for the run's history.
                 if names := rendered.content.unfit_texts:
                     evaluation.unfit_texts[id] = _unfit_note(channel, names)
         return built

@@ -47,6 +47,7 @@ class SequenceStart:
     """One attempt to start a sequence. Call ``preview`` or ``run`` once; both block.
 
     ``store_sequences`` calls the other public methods, in the order in which they are defined.
+    ``builder`` has the request and its API key, and computes the plan and each step's submission.
     ``check`` is a callback that makes those checks of the steps that need a server, and sets each
     refused step's ``error``. ``on_allowance`` is called with what is left of the API key's rate
     limit.
@@ -156,6 +157,7 @@ class SequenceStart:
         for each in submissions:
             if each.error:
                 raise each.error.with_id(plan.id)
+        # An ``overdue`` step was already too late when the sequence began, and is never sent.
         stored = zip(plan.steps, submissions, strict=True)
         self.steps = [submission for step, submission in stored if not step.overdue]
         return plan
@@ -188,6 +190,8 @@ class SequenceStart:
         """Builds the submissions for those steps of a stored plan that could still be sent."""
         erased = {key for key, each in self.people.items() if each.erased_since(plan.started_at)}
         now, retention = site_now() + _MARGIN, self.builder.settings.retention(PERSON)
+        # Leave out a step that was too late from the start, that a cancellation or an
+        # acknowledgement of the sequence stops, or whose recipient or sequence's person was erased.
         submissions = [
             self.builder.submit(plan, step)
             for step in plan.steps
@@ -200,7 +204,8 @@ class SequenceStart:
     def _was_just_ended(self, refused: Submission) -> bool:
         """Whether a step was refused as a reused id only because it has just been cancelled.
 
-        That happens if the sequence is acknowledged or cancelled during its start.
+        That happens if the sequence is ended early during its start, by a cancellation or by an
+        acknowledgement. Either one cancels the ids of the steps that it stops.
         """
         if not isinstance(refused.refusal, IdReused):
             return False
@@ -239,7 +244,12 @@ def _with_distinct_ids(starts: Sequence[SequenceStart]) -> Iterator[list[Sequenc
 
 
 def _store_plans(starts: Sequence[SequenceStart]) -> None:
-    """Gives each start its ``result``. Raises ``LedgerUnavailable``."""
+    """Gives each start its ``result``. Raises ``LedgerUnavailable``.
+
+    The stages alternate between work for all starts together and work for each one: read the stored
+    plans, draft the missing ones, look up the steps' ids, charge the rate limit, store the new
+    plans, and adopt whichever plan Redis then has.
+    """
     _together(starts, _read)
     _singly(starts, SequenceStart.draft)
     taken_ids = set[str]()
@@ -293,6 +303,7 @@ def _read(starts: Sequence[SequenceStart]) -> None:
 def _taken_ids(starts: Sequence[SequenceStart]) -> set[str]:
     """Returns the ids of the planned steps that were used with another time or other content."""
     steps = [step for each in starts for step in each.steps]
+    # With the flag False, ``reserve`` only looks the ids up.
     uses = starts[0].stores.admissions.reserve([(each.admission, False) for each in steps])
     return {each.id for each, use in zip(steps, uses, strict=True) if use is IdUse.CONFLICT}
 

@@ -38,20 +38,24 @@ def rebuild_notes(
 
     ``examined`` is called for each hash that was tried, to report progress.
     """
+    # The list has a row for each proof, and the rows of one erasure share its time, ``at``.
     query = select(ERASURES).where(ERASURES.c.at.between(micros(period[0]), micros(period[1])))
     with archive.reading() as connection:
         listed = connection.execute(query.order_by(ERASURES.c.at, ERASURES.c.seq)).all()
     if not (rows := [each for each in listed if each.at not in known]):
         return
     subjects, salts = _erased_since(archive, rows[0].at - _LONGEST_ERASURE), archive.salts()
+    # Compute the proof of every erased hash with every salt, to find the hash behind each proof.
     proved: dict[str, tuple[str, str]] = {}
     for key in {each.partition(":")[2] for each in subjects}:
         proved |= {proof(key, salt): (key, salt) for salt in salts}
         examined(1)
+    # Build one note for each erasure, from the hashes whose proofs it lists.
     for at, group in groupby(rows, lambda row: row.at):
         own = [*group]
         found = [proved[each.proof] for each in own if each.proof in proved]
         # Devices and inboxes have no proofs, but were marked at the same instant as the addresses.
+        # A mark's fields hold that instant, so add every hash whose mark has the same fields.
         keys = {key for key, _ in found}
         marks = {subjects.get(ERASURE_MARKS + key) for key in keys}
         keys.update(each.partition(":")[2] for each, fields in subjects.items() if fields in marks)
@@ -71,6 +75,10 @@ def _erased_since(archive: PrivacyStore, since: int) -> dict[str, str]:
     """Returns the change log's entries that mark an address or a person as erased since then.
 
     The result maps each entry's subject (its key in Redis) to its fields as JSON.
+
+    A subject is a prefix and a hash: ``ERASURE_MARKS`` for the mark that says when that hash was
+    erased, or ``PEOPLE`` for a stored person. A change in the mode ``FORGET`` has erased a person's
+    fields.
     """
     columns = CHANGE_LOG.c
     is_erasure = or_(

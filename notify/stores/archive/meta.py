@@ -76,6 +76,7 @@ def _take_lease(archive: Database, names: Sequence[str], duration: timedelta) ->
     tried several could deadlock.
     """
     while True:
+        # The new lease ends one duration from now, and no valid lease ends later than two.
         now, until, latest = (micros(datetime.now(UTC) + count * duration) for count in range(3))
         with archive.writing() as connection:
             held = {name for name, end in meta_rows(connection).items() if now <= end <= latest}
@@ -101,12 +102,15 @@ def ensure_identity(archive: Database) -> dict[str, int]:
 def identify(connection: Connection) -> dict[str, int]:
     """Returns the rows of ``meta``, and adds an identity if there is none.
 
-    The caller must hold the change log's lock, from ``last_change(connection, lock=True)``.
+    The caller must hold the lock from ``last_change(connection, lock=True)``, so that two processes
+    cannot both add one. That is the lock of the change log, the history of people's data.
     """
     rows = meta_rows(connection)
     if IDENTITY not in rows:
-        # An archive that has logged changes or a checkpoint, but no identity, was written by
-        # release 0.5 or earlier.
+        # An archive that has been used but has no identity was written by release 0.5 or earlier.
+        # Use shows in the number of the last logged change, or in the checkpoint of the counter
+        # that numbers changes to records. All such archives get the identity ``EARLIER_ARCHIVE``,
+        # which is 1, so random identities begin at 2.
         is_earlier = rows[LAST_CHANGE] or rows.get(CHECKPOINT)
         rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
         connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))

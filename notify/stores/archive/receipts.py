@@ -130,6 +130,8 @@ def insert_receipts(
     """Inserts the result of ``new_receipts``, each attached to its record if that is ``known``.
 
     Returns the records that the receipts change, which the caller must save.
+
+    ``sharing`` returns the other providers that use the same vendor account as a receipt's.
     """
     changed, matches = _settle_all(connection, new, known, on_complaint, sharing)
     rows = []
@@ -207,6 +209,8 @@ def _settle_all(
     the name of the provider that it really concerns. If a receipt shows that a notification has
     arrived after all, its dead letter is closed.
     """
+    # First find each receipt's record: by the notification's id if the receipt names it, and
+    # otherwise by the provider's message id.
     ids = {} if all(each.id for each in unmatched.values()) else _ids_by_provider(known)
     found: dict[tuple[str, int], dict[str, DeliveryReceipt]] = defaultdict(dict)
     for identity, receipt in unmatched.items():
@@ -221,17 +225,23 @@ def _settle_all(
             own = replace(receipt, provider=meant) if meant else receipt
             found[id, record.generation][identity] = own
 
+    # Then apply the receipts to each record, which ``settle`` does.
     changed, matches = [], {}
     for (id, generation), receipts in found.items():
         before = known[id][generation]
+        # A long SMS can get a receipt for each part, so its state depends on the earlier ones too.
         in_parts = any(each.part for each in receipts.values())
         earlier = _matched_receipts(connection, before) if in_parts else []
         after = settle(before, [*earlier, *receipts.values()])
         if after is not before:
             changed.append(after)
+        # Without ``sent_at``, no provider was known to have accepted it, so it may have a dead
+        # letter (the stored copy of a failed message).
         closes = after.state is State.DELIVERED and after.sent_at is None
         if closes:
             close_letter(connection, after)
+        # The receipts are due if they close a dead letter, if a workflow or a second try waits for
+        # them, or if they suppress an address.
         awaited = after.state != before.state and awaiting_run(after) is not None
         awaited |= _concerns_second_try(before, after, known[id])
         for identity, receipt in receipts.items():
@@ -246,6 +256,7 @@ def close_letter(connection: Connection, delivered: NotificationRecord) -> None:
     """Marks a record's dead letter as delivered, because the message has arrived after all."""
     letters = DEAD_LETTERS.c
     own = letters.id == delivered.id, letters.generation == delivered.generation
+    # A ``CONFLICT`` letter is another notification, which was refused for using the same id.
     unsent = letters.state.in_((OPEN, DISMISSED)), letters.reason != Reason.CONFLICT.value
     connection.execute(update(DEAD_LETTERS).where(*own, *unsent).values(state=DELIVERED))
 
@@ -257,7 +268,8 @@ def _concerns_second_try(
 ) -> bool:
     """Whether a record's new receipts may cause a second try, stop it, or report its delivery.
 
-    A second try sends an undelivered message again through another provider.
+    A second try sends an undelivered message again through another provider. A record has
+    ``second_try_until`` while an "undelivered" receipt can still cause one.
     """
     if after.second_try_until:
         return State.UNDELIVERED in (before.state, after.state)

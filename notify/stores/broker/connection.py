@@ -85,6 +85,8 @@ class Connection:
         self._channel: Any = None
         self._loop = SteppedLoop()
         try:
+            # If the login or the certificate is refused, ``rotating`` reads the password's file and
+            # the CA file again, and tries once more if they have changed.
             self._connection = rotating((url, broker.ca_file)).call(
                 lambda login: self._connect(_parameters(broker, *login, timeout, consumer)),
                 _is_refusal,
@@ -121,6 +123,7 @@ class Connection:
         # pika also blames the login if the server stops during the handshake or lacks the virtual
         # host, so only the text shows a real refusal.
         refused = "refused for user" in problem or "ACCESS_REFUSED" in problem
+        # A ``lasting`` error is one that waiting will not cure.
         raise BrokerUnavailable(f"RabbitMQ: {problem}").lasting_if(refused) from errors[-1]
 
     def _open_channel(self, deadline: float) -> None:
@@ -243,6 +246,7 @@ class Connection:
         if self.lost is not None:
             self.answers.append((key, self.lost))
             return
+        # Buffer the message's frames, so that several messages are written together.
         self._connection.joining = True
         try:
             self._channel.basic_publish(
@@ -315,7 +319,8 @@ class Connection:
         for tag in tags:
             key, _, message = self.unconfirmed.pop(tag)
             self.unconfirmed_bytes -= len(message.body)
-            # RabbitMQ returns an unroutable message before it confirms it.
+            # RabbitMQ returns an unroutable message before it confirms it. ``_on_return`` has then
+            # stored the reason under the message's ``token``, which is its correlation id.
             returned = self._returned.pop(message.token, "") if self._returned else ""
             error = QueueFull() if refused else Unroutable(returned) if returned else None
             self.answers.append((key, error))
@@ -390,6 +395,7 @@ def connect(
         return connection
     if any(isinstance(error, BrokerUntrusted) for error in failed):
         raise BrokerUntrusted("; ".join(dict.fromkeys(map(str, failed))))
+    # Prefer an error that waiting will not cure, such as a wrong password.
     failed.sort(key=lambda error: error.lasting)
     raise failed[-1] if failed else BrokerUnavailable("RabbitMQ: no time was left to connect")
 

@@ -58,6 +58,10 @@ def as_received(cause: SuppressionCause, providers: Sequence[AnyProvider]) -> Su
     """Returns a STOP cause with the purpose and ``stop_scope`` of the provider that received it.
 
     Any other cause, or one from an unknown provider, is returned unchanged.
+
+    ``stop_scope`` is the setting that says whether a STOP blocks "all" messages. With "optional",
+    providers of other purposes still send urgent messages, and those that a person cannot opt out
+    of.
     """
     provider = _named(cause.source, providers) if cause.kind is CauseKind.STOP else None
     if provider is None:
@@ -114,6 +118,8 @@ def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionE
     if edit.marks[done]:
         return False
     edit.marks[done] = "1"
+    # A STOP, or with ``reply.marketing`` an opt-out of marketing, adds a cause unless a later START
+    # or resume has already arrived.
     if reply.stop:
         comment = f"replied {reply.keyword}"[:64]
         stop = new_cause(
@@ -129,6 +135,7 @@ def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionE
         if not is_outdated(stop, edit.marks[starts[-1]]):
             edit.add(as_received(stop, providers), reply.sender, comment)
         return bool(edit.changes)
+    # A START or a resume records its time in the marks, and lifts the causes that it undoes.
     for each in starts:
         edit.marks[each] = str(max(micros(reply.at), int(edit.marks[each] or 0)))
     lifted = (each for each in edit.causes if _is_lifted_by(reply, each, providers))
@@ -146,6 +153,8 @@ def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | Non
         for each in edit.causes
         if each.is_earlier_stop and not (before and (each.opted_out_at or each.since) >= before)
     ]
+    # Only a cause's ``origin`` shows that such a release has stored it. Replace each with a copy
+    # that has no origin, and keep the suppression's address and comment (``by``).
     for each in earlier:
         edit.add(replace(each, origin=""), edit.fields["recipient"], edit.fields["by"])
     return edit.lift(earlier, by)
@@ -180,6 +189,7 @@ def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[Any
             start.provider, providers
         )
         return is_same or (bool(providers) and _named(cause.source, providers) is None)
+    # What remains is a START and a STOP for the same tenant. Compare their providers' purposes.
     if not cause.purpose or cause.source == start.provider:
         return True
     purpose, purposes = cause.purpose, {each.name: purpose_name(each) for each in providers}

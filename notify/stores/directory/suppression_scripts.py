@@ -44,6 +44,8 @@ local function end_streak()
 end
 """
 
+# Redis counts as being restored if the state hash has ``lost`` (a loss of data was noticed), but
+# not ``ended`` (an operator has let sending resume).
 _SEE: Final = """
 -- Returns a fingerprint of all that an edit depends on, and then its parts.
 local function see()
@@ -88,12 +90,19 @@ return {fingerprint, exact(clock()), restoring, flat, marks}
 """
 )
 
-# Writes and logs an edit, and ends the recipient's streak. Returns 1 if the entry has changed, or
-# 0.
+# Writes and logs an edit, and ends the recipient's streak. Returns 1 if the entry has changed, and
+# otherwise 0.
+#
 # ARGV[3] is the fingerprint from ``READ``. If the data has changed since, the reply is
-# ``CHANGED_MEANWHILE``. ARGV[4] is the edit as JSON. ARGV[5] is a time or "". If the recipient is a
-# push device that was registered after that time, the reply is ``RENEWED``. ``person_scripts``
-# describes the keys of devices and people.
+# ``CHANGED_MEANWHILE``.
+#
+# ARGV[4] is the edit as a JSON array: the changes to log, all fields of the new entry, and each
+# mark's new value, or "" to leave it alone. An entry without the field ``since`` (the time of the
+# suppression) suppresses nothing, so the recipient is removed from ``entries``.
+#
+# ARGV[5] is a time or "". If the recipient is a push device that was registered after that time,
+# the reply is ``RENEWED``. The script finds the device's owner, whose hash has that time in the
+# field ``d:HASH``. It takes the keys' prefix from ``state``, whose key is ``PREFIX:consent``.
 WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + _PRELUDE

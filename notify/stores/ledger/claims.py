@@ -151,16 +151,24 @@ Claim = Claimed | Duplicate | Stale | Conflict | Busy | Unpublished | OnHold | A
 
 
 class ClaimSteps(LedgerBase):
-    """The methods of ``Ledger`` that take and release claims, and test that Redis accepts them."""
+    """The methods of ``Ledger`` that take and release claims, and test that Redis accepts them.
+
+    The ledger's ids are divided into *partitions*. A single Redis is one partition. With a cluster,
+    the partitions are on its shards, and all other data stays on the main Redis, called *home*.
+    ``Ledger`` explains the constructor's arguments.
+    """
 
     def __init__(
         self, redis: SharedRedis, prefix: str, replicas: int | None, max_backlog: int
     ) -> None:
         super().__init__(redis, prefix, replicas, max_backlog)
+        # Detects that Redis has lost data. Its ``waiting`` says that sends wait for a restore.
         self.restore = RestoreWatch(redis, prefix=prefix)
+        # Registers this worker in Redis, so that claims lost in a restart can be noticed.
         self.worker_notes = WorkerNotes(self.partitions)
         self._suspensions = Suspensions(len(self.partitions.all), self._recover)
         self._cancellations_met: dict[str, Cancellation] = {}
+        # The claims that have failed but that Redis may have executed, by id and owner.
         self._unanswered: dict[tuple[str, str], Claimed] = {}
 
     def claim(
@@ -188,7 +196,10 @@ class ClaimSteps(LedgerBase):
         id, notification = envelope.notification.id, envelope.notification
         partition = self.partitions.of(id)
         self._suspensions.check(partition)
+        # Prepare the commands. Only a partition on a cluster has a ``place``, and its script cannot
+        # see whether home has lost data, so a second command checks that.
         at_home = [self._check_home()] if partition.place else []
+        # A selector is a name that a cancellation can give, such as "template welcome".
         own = selectors_of(notification)
         script: Command[list[Any]] = scripts.CLAIM.command(
             record_and_note_keys(partition, id),
@@ -222,14 +233,19 @@ class ClaimSteps(LedgerBase):
         self._unanswered.pop((id, owner), None)
         try:
             self.worker_notes.require(partition)
+            # Execute the commands. ``lack`` is an error if too few replicas have confirmed them.
             lack = self.partitions.replicate(
                 "a claim", partition.own(script), *at_home, cancellations, *commands
             )
+            # The reply begins with two counters that never fall unless Redis loses data: the
+            # partition's writes, and the ``position`` in the log of changes to people and opt-outs.
+            # Both are remembered, to be compared at the next claim.
             position, waiting, *answer = partition.remember_steps(script.reply)
             if at_home:
                 position, waiting = at_home[0].reply
             self.restore.remember(position, waiting)
             claim = _read_claim(owner, answer)
+            # Give back a claim that a failover could lose, or that must wait for home's restore.
             if isinstance(claim, Claimed) and (lack or (at_home and waiting and may_wait)):
                 self.release(id, claim)
                 if lack:
@@ -249,6 +265,7 @@ class ClaimSteps(LedgerBase):
                 with suppress(LedgerUnavailable):
                     self.release(id, unanswered)
             raise
+        # Look for a cancellation, and cache it unless it names just one id.
         entries = cancellations.reply
         found = any(entries) and covering(read_entries(own, entries), envelope)
         if found and isinstance(claim, Claimed):

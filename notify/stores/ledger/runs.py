@@ -44,6 +44,10 @@ _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 # Stores steps, unless a mark shows that an earlier step has reached the person. Returns the whole
 # hash, or nothing if the caller has lost its claim, the exclusive right to evaluate the run.
 #
+# The record is a hash while the run is unfinished, with its state, generation and attempt in the
+# fields ``s``, ``g`` and ``a``. The state is "sending" while a worker has a claim. The record
+# becomes a string when the run has ended, which is what this and the next two scripts test for.
+#
 # KEYS: the hash, and the run's record in the ledger.
 # ARGV: seconds to keep the hash; the claim, as "GENERATION.ATTEMPT"; the number of marks to check;
 # those marks; the fields and values to store
@@ -186,6 +190,9 @@ class Runs:
     """Stores the steps of runs in progress, with their receipts and reads.
 
     Thread-safe. Every method raises ``LedgerUnavailable``. Writes wait for the replicas.
+
+    A run's keys are in the partition (a share of the ledger) that its id belongs to. ``prefix``
+    begins all keys, and ``replicas`` is how many replicas must confirm a write.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
@@ -220,9 +227,9 @@ class Runs:
         a receipt or a read has meanwhile shown that a step of ``seen`` reached the person. The hash
         is kept for ``keep`` seconds.
 
-        ``claim`` identifies the caller's claim on the run by its generation and attempt. Raises
-        ``ClaimEnded`` if the run has moved past that claim, as when the caller's process was
-        frozen.
+        ``claim`` identifies the caller's claim on the run by its generation, which rises when the
+        run is sent anew, and its attempt. Raises ``ClaimEnded`` if the run has moved past that
+        claim, as when the caller's process was frozen.
         """
         new = {_ALWAYS: always, f"s{len(seen.steps)}": step}
         texts = {name: each.to_json() for name, each in new.items() if each}
@@ -230,6 +237,7 @@ class Runs:
         if digest:
             values += _DIGEST, digest
         written = {text: new[name] for name, text in texts.items()}
+        # The script stores nothing if one of these marks is set.
         marks = [mark for each in seen.steps for mark in _marks_of_success(each)]
         arguments = int(keep), ".".join(map(str, claim or ())), len(marks), *marks, *values
         partition = self._partitions.of(run_id)

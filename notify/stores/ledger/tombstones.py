@@ -77,6 +77,13 @@ end
 """Lua functions for every script that reads a record.
 
 ``read_tombstone`` takes a record's key, and returns the tombstone in the form of a finished
-record's string. ``refuse_if_closed`` fails the script while the ledger is on another server or
-being moved.
+record's string: ``v1|generation|attempt|content hash|time|ending||request hash,``. The state byte
+chooses the ending from ``ENDINGS``: empty if the notification was sent, "=skipped", or "=routed" if
+it has created other notifications instead, as a workflow does.
+
+The ledger (all these records) is divided into partitions, each with a *marker* key that is normally
+a hash. While the ledger is on another server or being moved, the marker is a string, and the
+partition is *closed*. ``refuse_if_closed`` then fails the script, which would otherwise take a
+missing record for an unknown id. ``open_directory`` makes that check, and reads the number of
+buckets.
 """

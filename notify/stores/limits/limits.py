@@ -126,6 +126,8 @@ class Limits:
         if limits.daily is not None:
             zone = load_zone(limits.daily_zone)
             values += _day_starts(zone, datetime.fromtimestamp(self._clock(), zone).date())
+        # The hash "pace" has the next slot and the daily counts. The sets "normal" and "urgent"
+        # have a token for each send in flight.
         command: Command[list[Any]] = scripts.RESERVE.command(
             () if unless is None else (unless,),
             (token, cost),
@@ -139,6 +141,8 @@ class Limits:
             return Denied(reason=result, wait=0.05 + 0.2 * self._chance())
         if result != "granted":
             return Denied(reason=result, wait=max(wait, 0.001))
+        # These let ``release`` undo the reservation: the day whose cap was charged, the time of the
+        # next free slot before and after this reservation, and when the quotas count the send.
         day, before, after, lease_end = reply[2:]
         return Granted(
             wait=wait,
@@ -166,6 +170,7 @@ class Limits:
 
         This gives back its part of the quotas and the daily cap, but not its slot of the rate.
         """
+        # Without ``after``, the release leaves the rate's next free slot as it is.
         self.release(provider_ref, replace(granted, after=""), limits, unused=True)
 
     def release_commands(
@@ -177,7 +182,10 @@ class Limits:
         unused: bool,
         optional: bool = False,
     ) -> list[Command[Any]]:
-        """Like ``release``, but returns the commands, so that they can share a round trip."""
+        """Like ``release``, but returns the commands, so that they can share a round trip.
+
+        With ``optional``, no error is raised if Redis refuses these commands.
+        """
         commands = self._release_pace(provider_ref, granted, limits, unused, optional)
         if granted.lease_end and limits.quota:
             keys, quotas = self._quotas(provider_ref, limits)
@@ -193,6 +201,11 @@ class Limits:
         unused: bool,
         optional: bool,
     ) -> list[Command[Any]]:
+        """Returns the commands that end a reservation in all limits except the quotas.
+
+        A used reservation only frees its place among the sends in flight. An unused one also gives
+        back its slot and its part of the daily cap.
+        """
         taken = granted.day or granted.after
         if limits.concurrency is None and not (unused and taken):
             return []
@@ -200,7 +213,7 @@ class Limits:
         if not unused:
             tokens = OnKey("ZREM", *self._keys(provider_ref, priority))
             return [Command(granted.token, group=tokens, optional=optional)]
-        count = "du" if granted.urgent else "dn"
+        count = "du" if granted.urgent else "dn"  # the field with the day's urgent or normal cost
         taken_then = granted.day, granted.before, granted.after
         values = (self._now(), granted.token, granted.cost, count, *taken_then)
         keys = self._keys(provider_ref, "pace", priority)
@@ -270,6 +283,8 @@ class Limits:
         """
         if not (keys := self._throttle_keys(channel, recipient, content_hash, settings, urgent)):
             return 0.0
+        # The script gets two lists of windows, where set: for all messages to the recipient, and
+        # for those with the same content.
         values: list[Any] = [id, int(provisional)]
         for windows in filter(None, (settings.per_recipient, settings.same_content)):
             values.append(len(windows))
@@ -439,6 +454,8 @@ class Limits:
             for samples, settings in reports.values()
             for name, breaker in settings.items()
         ):
+            # The script reads these by position: a provider's results (see ``Sample``), and the
+            # settings of its breaker.
             values += [sample.ok, sample.failed, sample.late_ok, sample.late_failed]
             values += [_micros(sample.seconds), sample.trial or "", int(breaker.enabled)]
             values += [_micros(breaker.window), breaker.minimum, breaker.error_rate]
@@ -564,6 +581,7 @@ class Limits:
     def _states_of(
         self, script: Script, providers: Mapping[str, Iterable[str]], values: Sequence[Any]
     ) -> dict[str, dict[str, ProviderState]]:
+        """Runs a script that returns a state for each provider. ``providers`` are by channel."""
         keys: list[str] = []
         for channel, names in providers.items():
             for name in names:

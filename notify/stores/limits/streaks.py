@@ -124,7 +124,12 @@ NO_STREAKS: Final = Streaks()
 
 
 def read_streaks(reply: Sequence[str]) -> Streaks:
-    """Derives the streaks from the reply of the Lua function ``read_results``."""
+    """Derives the streaks from the reply of the Lua function ``read_results``.
+
+    The reply has the present time, the stored failures and the stored successes. All times are
+    microseconds. Results are stored under keys, of which ``keys_of`` gives a route's three: for the
+    route itself, for its sender and for the whole provider.
+    """
     if not reply:
         return NO_STREAKS
     now, succeeded = int(reply[0]), read_successes(reply[2] or "")
@@ -134,9 +139,12 @@ def read_streaks(reply: Sequence[str]) -> Streaks:
         of_receipts = failure.evidence in OF_RECEIPTS
         keys = keys_of(failure.route, of_receipts)
         whole, of_sender, of_route = _scopes(failure.route, of_receipts)
+        # A failure's ``evidence`` is its kind. This kind blames the recipient or the content.
         if failure.evidence is FailureKind.RECIPIENT:
             rejections.append(failure)
             continue
+        # Count the failure in each scope in which no success has ended it. One that could strike
+        # any route is stored under the provider's key, and counts only for the whole provider.
         if failure.follows(succeeded.get(keys.provider)):
             by_scope[whole].append(failure)
         if key == keys.route:
@@ -163,6 +171,10 @@ def _streak(
 
     An outage of less than two minutes is considered over as soon as no retry waits. But if it has
     lost messages, its streak stays, because nothing has shown a recovery.
+
+    A streak lapses a day (``LAPSE``) after its last failure. A failure's ``at`` is the time of its
+    notification's first attempt, ``seen`` that of its latest failure, and ``due`` that of its
+    retry.
     """
     counted = _without_short_lived(failures)
     if not _are_enough(counted):
@@ -170,6 +182,7 @@ def _streak(
     first, last = min(each.at for each in counted), max(counted, key=lambda each: each.seen)
     kinds = {each.evidence for each in counted}
     is_awaited = now < max(each.due for each in counted) + _GRACE
+    # ``SILENCE`` is a request that got no response, or that failed after using up its deadline.
     is_brief = (
         kinds <= {FailureKind.OUTAGE, FailureKind.SILENCE} and last.seen - first < _BRIEF_OUTAGE
     )

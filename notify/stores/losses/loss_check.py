@@ -33,6 +33,12 @@ def notice_loss(
 
     Sending does not depend on the archive, so an archive that cannot be read is only logged. Raises
     ``LedgerUnavailable``.
+
+    ``probe`` has read the archive's counters (``meta``) and its newest changes to people and
+    similar data. ``redis`` reads the changes that Redis has yet to hand to the archive, and the
+    identity of the archive that Redis belongs to (``page.archive``). ``ledger.restore`` remembers
+    the highest values that this process knows, and its ``check`` makes notifications wait if Redis
+    has lower ones. ``archivers`` says which archives the running archiver processes use.
     """
     # Redis is read after the archive. Otherwise changes that were archived between the two reads
     # would look like a loss.
@@ -45,6 +51,7 @@ def notice_loss(
             log.info("no archive has been created yet", extra=event())
         else:
             log.warning(_NOT_COMPARED, extra=event(problem=problem))
+        # Redis alone can still show that it is from a backup, or that a wait has begun.
         ledger.restore.check()
         return
     # A change that is still in Redis's log may be archived already, although Redis's position (the
@@ -62,6 +69,8 @@ def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | N
     last used with. Returns whether there is a hold. Raises ``LedgerUnavailable``.
     """
     watch = ledger.restore
+    # ``COUNTER`` is a value that a counter in Redis is known to have reached for good. ``check``
+    # begins a hold if Redis has less. The shards of a cluster have counters of their own.
     watch.remember_durable(meta.get(COUNTER, 0))
     if is_another_archive(noted, meta) or (
         ledger.partitions.cluster and ledger.counters.behind(meta)
@@ -79,5 +88,8 @@ def _is_wrong_archive(archivers: ArchiverNotes, meta: Mapping[str, int], url: st
     roll, address = archivers.read(), archive_address(url)
     # An SQLite file's address distinguishes the archive from its copies. A PostgreSQL address
     # differs between hosts, so there only a different identity counts.
+    # ``owners`` are the working archivers of the archive that Redis belongs to, if that is not this
+    # one, and ``rivals`` also include those that use a copy of this one.
     others = roll.rivals if sqlite_file(url) else roll.owners
+    # ``needs_recover`` says that this archive has had to yield to another one in the past.
     return roll.needs_recover(meta, address) or bool(others(identity_of(meta), address))

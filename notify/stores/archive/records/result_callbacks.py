@@ -31,10 +31,14 @@ def insert_result_callbacks(
     """Stores the webhooks for the records with these ``seq``s, whose results have just changed.
 
     A result that was the last one reported for its run is not reported again.
+
+    ``seq`` is a row's number, and ``subscriptions`` knows which events each callback has asked for.
     """
     if not seqs:
         return
     own = among(connection, _RECORDS.seq, seqs), _RECORDS.callback.is_not(None)
+    # Select the runs that are reached or missed, and whose callback wants that result. The key is
+    # the number of the record's latest change, which becomes the ``seq`` of its row in the outbox.
     runs = {
         row.change: run
         for row in connection.execute(select(NOTIFICATIONS).where(*own))
@@ -48,11 +52,13 @@ def insert_result_callbacks(
     # 0.5 or earlier writes it again.
     query = select(*_OUTBOX["id", "generation", "state", "at"]).order_by(_OUTBOX.seq)
     query = query.where(among(connection, _OUTBOX.id, [each.id for each in runs.values()]))
+    # The latest report for each generation (a send under the id), and the latest time for each id.
     reported = {(row.id, row.generation): row for row in connection.execute(query)}
     previous = {row.id: row.at for row in sorted(reported.values(), key=lambda row: row.at)}
     rows, now = [], site_now()
     for change, run in runs.items():
         last = reported.get((run.id, run.generation))
+        # A report from before the run was created belongs to an earlier use of the same id.
         if last is None or last.state != run.result or last.at < micros(run.created_at):
             # The webhook's ``result_sequence``, which orders a run's results, is a time. The number
             # of the record's change would not do: after a restore, those numbers first repeat, and

@@ -49,7 +49,12 @@ _EVENTS: Final = {str(each): each for each in (*Result, *State)}
 
 
 class RecordStore(Database):
-    """Adds, finds and purges records. Methods raise ``StoreUnavailable``."""
+    """Adds, finds and purges records. Methods raise ``StoreUnavailable``.
+
+    Two inherited attributes affect writes. ``subscriptions`` says which changes an application
+    wants a status callback (a webhook) for. ``sharing`` returns the providers that use the same
+    vendor account as a receipt's provider, and whose message it may therefore be about.
+    """
 
     def add(self, records: Iterable[NotificationRecord]) -> int:
         """Saves the records in one transaction, and returns how many were new or had advanced."""
@@ -62,6 +67,8 @@ class RecordStore(Database):
         That is one transaction, unless there are several ``writers`` on PostgreSQL.
         """
         new = 0
+        # Several writers take turns at partitions (shares of the ids), so that they can work at
+        # once. Receipts whose id is unknown are grouped under None, and saved last.
         if writers > 1 and self.dialect == "postgresql":
             with self.reading() as connection:
                 grouped = receipts_by_partition(connection, [*receipts])
@@ -177,6 +184,8 @@ class RecordStore(Database):
         """Like ``callbacks``, for those of these notifications that have any."""
         found: dict[str, list[CallbackEvent]] = {}
         with self.reading() as connection:
+            # An outbox is a table of callbacks, one for states and one for results. Callbacks that
+            # report a recipient's opt-out are left out.
             for outbox in OUTBOXES:
                 own = among(connection, outbox.c.id, [*map(clean, ids)])
                 rows = connection.execute(select(outbox).where(own, outbox.c.state != OPTED_OUT))

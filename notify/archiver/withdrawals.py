@@ -34,14 +34,18 @@ class Withdrawals:
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
+        # The passes of ``withdraw_pages`` that are under way, by the withdrawal's id and time.
         self._passes: dict[tuple[str, datetime], Iterator[int]] = {}
 
     def step(self) -> bool:
         """Deletes a page for each unfinished withdrawal. Returns whether one has more pages."""
         stores = self._stores
-        # A generator that has raised is finished, so the passes then begin again.
+        # A generator that has raised cannot be continued. Take the passes out of ``_passes``, so
+        # that after an error they start again from their first page.
         begun, self._passes = self._passes, {}
         unfinished = stores.inbox_deletions.unfinished()
+        # Records wait in a Redis stream until they are archived. A pass begins only when no record
+        # from before its withdrawal is left there.
         archived_until = stores.stream.oldest() if unfinished else None
         for id, at in unfinished.items():
             if archived_until is not None and archived_until <= at:
@@ -55,7 +59,11 @@ class Withdrawals:
 
 
 def withdraw_pages(id: str, stores: Stores, *, dry_run: bool = False) -> Iterator[int]:
-    """Deletes the inbox items that came from this id, and yields their number for each page."""
+    """Deletes the inbox items that came from this id, and yields their number for each page.
+
+    The id may be that of a run, a digest or a broadcast, so all cases are tried: the id's own item,
+    the items of its runs, and the items of the digests that its withdrawal leaves empty.
+    """
     yield _withdraw_from_runs([id], stores, dry_run)
     for items in broadcast_items(id, stores):
         yield len(items) if dry_run else delete_items(items, stores)
@@ -67,6 +75,8 @@ def withdraw_pages(id: str, stores: Stores, *, dry_run: bool = False) -> Iterato
 def broadcast_items(id: str, stores: Stores) -> Iterator[list[ItemKey]]:
     """Yields pages of the stored inbox items of a broadcast, without needing its runs' records."""
     after = ""
+    # The id of a broadcast's run consists of the broadcast's id and the person's hash. Search by
+    # the common prefix, and then drop the items whose ids only look like that.
     while page := stores.inbox.with_prefix(run_id(id, ""), after=after, limit=PAGE):
         found = [each for each in page if possible_broadcast(each.run, each.person_key) == id]
         unrelated = unrelated_ids(id, [each.id for each in found], stores)
@@ -76,6 +86,8 @@ def broadcast_items(id: str, stores: Stores) -> Iterator[list[ItemKey]]:
 
 def digest_pages(id: str, stores: Stores) -> Iterator[list[str]]:
     """Yields the ids of the digests that a run, or the runs of a broadcast, have joined."""
+    # Look for a run's digest in Redis first, and then in the archive. ``joined.withdrawn`` means
+    # that a cancellation has already taken the run out of that digest.
     if joined := stores.digests.membership(id):
         yield [] if joined.withdrawn else [joined.digest.id]
     elif archived := digests_of(stores.database, [id]):
@@ -88,6 +100,8 @@ def digest_pages(id: str, stores: Stores) -> Iterator[list[str]]:
 def with_inbox_item(runs: Collection[str], stores: Stores) -> list[str]:
     """Returns the runs or digests whose inbox item is stored, or may be on its way."""
     ids = {message_id(each, INBOX_CHANNEL): each for each in runs}
+    # An item may be on its way if a worker has taken its message, which then has an entry in the
+    # ledger (the state of each id in Redis).
     claimed = stores.ledger.records(ids)
     stored = {each.id for each in stores.inbox.with_ids(ids) if each.run == ids[each.id]}
     return [
@@ -124,8 +138,11 @@ def are_withdrawn(items: Sequence[NewItem], stores: Stores) -> list[bool]:
 
 
 def _withdraw_from_runs(runs: Collection[str], stores: Stores, dry_run: bool) -> int:
+    """Deletes the inbox items of these runs or digests, and returns their number."""
     ids = {message_id(each, INBOX_CHANNEL): each for each in with_inbox_item(runs, stores)}
     if ids and not dry_run:
+        # First mark the ids as deleted, whoever owns them, so that the archiver drops an item that
+        # is still on its way.
         record_deletion(stores, ANYBODY, ids)
         delete_items([e for e in stores.inbox.with_ids(ids) if e.run == ids[e.id]], stores)
     return len(ids)
@@ -138,6 +155,7 @@ def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
     remembered for longer than the cancellation that comes with it.
     """
 
+    # The ids whose withdrawal covers a run in the digest: its own, and that of its broadcast.
     def family(item: Candidate) -> list[str]:
         return [item.accepted.id, *ancestor_ids(item.accepted.id, item.accepted.labels)]
 
@@ -146,6 +164,8 @@ def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
     times = stores.inbox_deletions.withdrawn_at({id for each in others for id in family(each)})
     # Only cancellations up to the time of the withdrawal count, however late this pass runs.
     at = stores.inbox_deletions.withdrawn_at([withdrawn]).get(withdrawn)
+    # ``covering_each`` gives each run's latest cancellation or None, and ``before`` is the time of
+    # that cancellation.
     return len(others) < len(items) and all(
         (cancellation and (at is None or cancellation.before <= at))
         or any(each.accepted.created_at <= times[id] for id in times.keys() & family(each))

@@ -88,6 +88,7 @@ class Receivers:
 
         If no slot is free, this releases the permit and raises ``ReceiverBusy``.
         """
+        # ``permit.silent`` says that the last request to this URL got no response.
         slot = self._bulkhead.enter(url, silent=permit.silent)
         if slot is None:
             self.return_permit(url, permit)
@@ -96,6 +97,8 @@ class Receivers:
 
     def return_permit(self, url: str, permit: ReceiverPermit) -> None:
         """Gives back a permit that was not used. Never raises."""
+        # Only a trial needs giving back: it is the single send that tests a paused receiver, and
+        # keeps all other sends out until it ends.
         if permit.trial:
             with suppress(LedgerUnavailable):
                 self._limits.leave_receiver(url)
@@ -108,8 +111,15 @@ class Receivers:
     def finish(
         self, reservation: ReceiverReservation, outcome: Outcome, seconds: float
     ) -> Sequence[Command[Any]]:
-        """Ends a reservation after a send. Returns the commands that report it to Redis."""
+        """Ends a reservation after a send. Returns the commands that report it to Redis.
+
+        ``seconds`` is how long the send took. The receiver has either answered, asked us to slow
+        down ("busy"), or not responded ("silent"). Redis decides from these reports when to pause
+        it.
+        """
         failure = outcome if isinstance(outcome, DeliveryFailure) else None
+        # A failure without a status code had no response. It is ``at_provider`` if the other side
+        # is at fault, as for a failed connection or a timeout.
         silent = failure is not None and not failure.code
         if failure is not None and silent and not failure.at_provider:
             # Notify itself refused the send, so the receiver got no request.
@@ -120,6 +130,7 @@ class Receivers:
         if failure is not None and failure.slow_down:
             result = "busy"
         elif not (silent or reservation.permit.known):
+            # Redis has no entry for this URL or its server that a response would have to clear.
             return ()
 
         def log_pause(pause: float) -> None:
@@ -127,6 +138,7 @@ class Receivers:
             log.warning("receiver held", extra=recurring(**fields))
 
         wait = None if failure is None else failure.retry_after
+        # A silent URL does not count against its whole server if that server otherwise responds.
         report = self._limits.report_receiver_command(
             reservation.url, result, wait, log_pause, server_responds=reservation.slot.host_responds
         )

@@ -47,15 +47,21 @@ def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
     recorded an attempt, or a pass over a workflow, that doubt is settled, and the flag is cleared.
     A message that was only put off, such as for quiet hours, keeps the flag.
     """
+    # ``held`` and ``deferred`` are the same total, after and before this step: the seconds of
+    # waiting that do not count as time for retries. It grows only if the message is put off.
     was_put_off = step.held > envelope.deferred or not step.seconds
+    # ``PARENT_KINDS`` go to no provider. They only produce other notifications, as a workflow does.
     is_still_in_doubt = was_put_off and envelope.kind not in PARENT_KINDS
     return envelope.evolve(
         attempt=envelope.attempt + 1,
+        # ``alone`` isolates a message that may have killed a worker in a process of its own.
         alone=False,
         redelivered=envelope.redelivered and is_still_in_doubt,
         provider=step.provider,
-        # Never lower the count: a step that the ledger wrote after a worker's death lacks it.
+        # Both fields count the attempts that used up no retry. Never lower the count: a step that
+        # the ledger wrote after a worker's death lacks it.
         uncounted_attempts=max(envelope.uncounted_attempts, step.rate_limited),
+        # The number of the latest attempts in a row that have met a rate limit.
         refusals=step.refusals,
         deferred=max(envelope.deferred, step.held),
     )
@@ -78,7 +84,10 @@ class StepPublisher:
         self._publisher = publisher
         self._now = now
         self._until_durable = until_durable
+        # When ``record_postponed`` may next write to Redis, by work queue and delay queue.
         self._next_notes: dict[tuple[str, str], float] = {}
+        # When ``record_wait`` may try again, by the channel and priority of a queue that is at its
+        # limit of notes.
         self._full_until: dict[tuple[str, str], float] = {}
 
     def publish(
@@ -97,9 +106,10 @@ class StepPublisher:
         else:
             if attempts is None:
                 attempts = self._until_durable(lambda: self._ledger.attempts(id))
-            # If the limit on messages to one recipient has stopped this message, its workflow will
-            # not fall back to another channel. So let the message expire with the workflow instead
-            # of with its step, which leaves an operator time to send it again.
+            # A workflow's message may expire early, when the workflow falls back to another
+            # channel. No fallback follows if the limit on messages to one recipient (``FLOOD``) has
+            # stopped the message. So let it expire with the whole workflow instead, which leaves an
+            # operator time to send it again.
             if attempts and attempts[-1].get("code") == FLOOD:
                 capped = envelope.notification
                 capped = capped.evolve(**without_fallback(capped.labels))
@@ -114,6 +124,7 @@ class StepPublisher:
 
         For 0, the envelope goes to the end of its own work queue.
         """
+        # ``work_on`` moves the encoding to a thread if the notification is a large email.
         message = work_on(envelope.notification, lambda: encode(envelope, now=self._now()))
         if seconds:
             exchange = delay_queue(envelope.notification.priority, seconds)
@@ -144,6 +155,8 @@ class StepPublisher:
         Redis keeps a limited number of these notes for each queue. Once that number is reached,
         this method tries again only every few seconds. Never raises.
         """
+        # A retry, or a repeated send of the id (a later generation), can be found by its earlier
+        # record. Only messages to an address get a note, whether sent directly or by a workflow.
         has_record = envelope.attempt > 1 or envelope.generation > 1
         if has_record or envelope.kind not in (Kind.PLAIN, Kind.MESSAGE):
             return

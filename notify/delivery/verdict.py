@@ -154,12 +154,15 @@ def _too_old(facts: ClaimFacts) -> PermanentFailure | None:
     """
     envelope = facts.envelope
     for guard in outlived(envelope, facts.now, facts.retentions, facts.history):
-        # An interrupted run may have published a message that its history lacks, so report the risk
-        # of a duplicate instead.
+        # ``RUN_STEPS`` is a run's history of the steps that it has taken, and ``CLAIMS`` are the
+        # ids that were already sent. An interrupted run may have published a message that its
+        # history lacks, so report the risk of a duplicate instead.
         if guard is Guard.RUN_STEPS and facts.interrupted:
             guard = Guard.CLAIMS
+        # A digest's age does not matter while Redis still has the notifications that it combines.
         if not (guard is Guard.DIGEST_ITEMS and facts.has_items):
             return PermanentFailure(Reason.EXPIRED, GUARDS[guard].detail, code=guard.value)
+    # An earlier worker may have sent this message, and Redis may have forgotten that by now.
     if facts.interrupted and not facts.may_resend:
         age = (facts.now - envelope.retrying_since).total_seconds()
         if age > GUARDS[Guard.CLAIMS].lasts(facts.retentions):
@@ -168,11 +171,15 @@ def _too_old(facts: ClaimFacts) -> PermanentFailure | None:
 
 
 def _judge_kind(facts: ClaimFacts) -> Verdict:
+    """Applies the checks for the notification's kind. The first check with a result decides."""
     match kind := facts.envelope.kind:
         case Kind.PLAIN:
             return _erased(facts) or _stopped(facts) or _judge_plain(facts)
+        # A callback is a webhook from Notify to the application. One with ``reply_from`` passes on
+        # a person's reply, and so has personal data that an erasure covers.
         case Kind.CALLBACK if InternalLabels(facts.envelope.notification.labels).reply_from:
             return _erased(facts) or _stopped(facts) or PROCEED
+        # A heartbeat is a test message that no provider gets.
         case Kind.CALLBACK | Kind.HEARTBEAT:
             return _stopped(facts) or PROCEED
         case Kind.MESSAGE:
@@ -197,6 +204,7 @@ def _judge_plain(facts: ClaimFacts) -> Verdict:
 
 
 def _judge_message(facts: ClaimFacts) -> Verdict:
+    """Checks a message that a run or a digest has made for one channel."""
     message, person, tenant = facts.envelope.notification, facts.person, facts.tenant
     # The message has a run's labels but no person, so another program must have published it.
     if person is None:
@@ -208,20 +216,27 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
         return _ERASED
     if facts.needless and not facts.cancelled:
         return facts.needless
+    # ``objection`` returns a failure if the message's category is switched off for the person.
     failure = objection(message, person, tenant, facts.category) or _stopped(facts)
+    # If the tenant has changed its sender address, queue the email again with the new one. Do so
+    # even if no provider could send it (``CannotSend``), since the old sender may be the cause.
     if tenant and isinstance(failure, CannotSend | None):
         current = with_tenants_sender(facts.envelope, tenant)
         if current is not facts.envelope:
             return NewSender(current)
     if failure:
         return failure
+    # These checks fail if data is absent from Redis, so during a restore the message waits instead.
+    # ``has_left`` means that the address is no longer among the person's.
     missing = _left_topics(facts) or _lost_tenant(facts) or _emptied(facts)
     if missing or has_left(message, person):
         return AWAIT_RESTORE if facts.restoring else missing or LEFT_ADDRESS
+    # Nothing stops the message, but it may have to wait until the person's quiet hours end.
     return quiet_wait(message, person, facts.now) or PROCEED
 
 
 def _judge_run(facts: ClaimFacts) -> Verdict:
+    """Checks a run, a digest or a broadcast before its workflow is evaluated."""
     failure = _stopped(facts)
     # An expired run does not end here. Its current step may have reached the person, and only the
     # evaluation of its workflow can tell.
@@ -236,6 +251,7 @@ def _judge_run(facts: ClaimFacts) -> Verdict:
 
 
 def _judge_event(facts: ClaimFacts) -> Verdict:
+    """Checks an event before it is fanned out to its tenant's webhook endpoints."""
     failure = _stopped(facts)
     # Report expiry only after the tenant is checked, so that a deleted tenant's event is skipped.
     if failure and failure is not EXPIRED:
@@ -246,6 +262,7 @@ def _judge_event(facts: ClaimFacts) -> Verdict:
 
 
 def _judge_delivery(facts: ClaimFacts) -> Verdict:
+    """Checks a delivery: an event on its way to one of the tenant's webhook endpoints."""
     target = facts.endpoint
     # During a restore, even an urgent webhook waits, because Redis may have an outdated URL or
     # secret for the endpoint, or none.
@@ -256,6 +273,7 @@ def _judge_delivery(facts: ClaimFacts) -> Verdict:
         return Skipped(Reason.ENDPOINT_DELETED, "its endpoint or its tenant was deleted")
     if failure := _stopped(facts):
         return failure
+    # A URL's suppression does not apply if its only reason is that other webhooks to it failed.
     if target.url_suppressed and stops_endpoints(target.url_suppressed):
         return PermanentFailure(Reason.ENDPOINT_DISABLED, "its URL is suppressed")
     return PROCEED
@@ -279,6 +297,8 @@ def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
     suppression = facts.recipient.suppression
     if suppression is None or (facts.unreserved and facts.unreserved.reason != Reason.SUPPRESSED):
         return facts.unreserved
+    # A suppression is ``protected`` if it comes from the recipient's STOP or complaint. A ``scope``
+    # other than "all" means that it stops only some classes of messages.
     failure, is_optional = suppression.failure, facts.category and not facts.category.required
     if is_optional and (suppression.protected or suppression.scope != "all"):
         # The error code tells the run that the person has opted out of this message, so that the
@@ -297,6 +317,7 @@ def _lost_tenant(facts: ClaimFacts) -> PermanentFailure | None:
 
 
 def _left_topics(facts: ClaimFacts) -> Skipped | None:
+    """Returns a skip if the person has left the topics through which a broadcast reached them."""
     if facts.person is None or facts.subscriptions is None:
         return None
     follows = facts.envelope.notification.origin.still_leads_to(facts.person, facts.subscriptions)

@@ -31,16 +31,25 @@ def is_timer_gone(
     alarm. ``record`` is the digest's state in Redis, or None if no worker has handled its timer
     yet.
     """
+    # Each case finds when the timer was last published (``since``), for how many seconds it then
+    # went into a delay queue (``delay``), and when a worker should next have it (``expected``).
     if record is None:
         # No timer exists yet, and the new item will publish it.
         if not digest.published:
             return False
+        # The timer has been published for the first time. Release 0.4 and earlier did not store
+        # when.
         since, delay = digest.published_at or digest.opened_at, 0
         expected = digest.published_at or digest.due
     elif digest.resumed_at and digest.resumed_at > record.changed_at:
+        # A recovery from a loss has published the timer again since a worker last had it.
         since, delay, expected = digest.resumed_at, 0, digest.resumed_at
     else:
+        # A worker has put the timer into a delay queue (``step``), or is handling it and has it
+        # locked until ``lease_until``.
         since, delay = record.changed_at, record.step.seconds if record.step else 0
         expected = max(since + timedelta(seconds=delay), record.lease_until or since)
     late = _LATE_WHEN_DUE if item_queued > digest.due else _LATE_WHILE_COLLECTING
+    # ``cover`` says whether a queue that held the timer has lost its messages since then. Timers
+    # use the queues of the channel ``PERSON``.
     return item_queued > expected + late or losses.cover(PERSON, digest.priority, since, delay)

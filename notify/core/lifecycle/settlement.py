@@ -63,6 +63,7 @@ def generation_of(
         ),
         default=None,
     )
+    # A waiting record is of a notification that will still be tried, so it has no outcome yet.
     if best is None or best.state is State.WAITING:
         return None
     is_early = len(generations) == 1 and _may_deny_second_try(receipt, best, sharing)
@@ -73,6 +74,8 @@ def _may_deny_second_try(
     receipt: DeliveryReceipt, first: NotificationRecord, sharing: Collection[str]
 ) -> bool:
     """Whether an "undelivered" receipt may be about a second try that has no record yet."""
+    # It is not if it names its generation, or if it is ``unwanted``: the recipient has blocked the
+    # message or opted out, which rules out a second try.
     if receipt.state is not ReceiptState.UNDELIVERED or receipt.unwanted or receipt.generation:
         return False
     names_first = bool(receipt.provider_id) and receipt.provider_id == first.provider_id
@@ -113,6 +116,9 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
             record = record if record.clicked_at else replace(record, clicked_at=receipt.at)
             continue
         if receipt.state is ReceiptState.DELIVERED:
+            # A delivery. ``counts`` says whether the receipt changes the state: the record must
+            # have no final receipt yet, or a failure that a delivery overrides on this channel. For
+            # a part of an SMS, all parts must also have been accepted and delivered.
             arrived[receipt.provider].add(receipt.part)
             counts = record.state not in (State.DELIVERED, State.UNDELIVERED)
             counts |= record.state is State.UNDELIVERED and delivery_prevails(record.channel)
@@ -120,6 +126,9 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
             counts &= not (receipt.part and _was_partly_accepted(record, receipt.provider))
             reason, code = None, None
         elif receipt.denies_delivery:
+            # A failure: the message was undelivered, or the provider withheld it because of an
+            # earlier opt-out. It counts if the record has no final receipt yet, or in the two cases
+            # in which it overturns a delivery.
             others = arrived[receipt.provider]
             another_part = bool(receipt.part and others) and receipt.part not in others
             overturns = record.channel == "email" or (another_part and not parts)
@@ -165,6 +174,7 @@ def is_of_recipient(receipt: DeliveryReceipt, record: NotificationRecord) -> boo
     """
     if not record.copies or receipt.recipient_key == record.recipient_key:
         return True
+    # A copy ``is_left_out`` if the email was not sent to that address.
     return named_copy(receipt, record) is None and all(each.is_left_out for each in record.copies)
 
 
@@ -201,6 +211,8 @@ def awaiting_run(record: NotificationRecord) -> str | None:
     Returns None if no run waits for it, or if that receipt has not arrived.
     """
     settled = record.state in (State.DELIVERED, State.UNDELIVERED) and not awaits_second_try(record)
+    # A run is one workflow sent to one person. It puts its id into its messages' labels, and
+    # ``until`` says what the workflow's step waits for.
     awaited = settled and InternalLabels(record.labels).until == "delivered"
     return InternalLabels(record.labels).run if awaited else None
 
@@ -229,6 +241,7 @@ def is_complaint(receipt: DeliveryReceipt) -> bool:
 
     An unsubscribe, a STOP from a phone, and a refusal because of an earlier opt-out are not.
     """
+    # All of these have the state ``OPTED_OUT``. A refusal is the one that ``denies_delivery``.
     opted_out = receipt.state is ReceiptState.OPTED_OUT and not receipt.denies_delivery
     return opted_out and not receipt.unsubscribe and not has_phone_numbers(receipt.channel)
 
@@ -247,5 +260,7 @@ def suppresses(receipt: DeliveryReceipt, state: State) -> bool:
 
     A report of a dead address is ignored if it contradicts the notification's ``state``.
     """
+    # ``suppress`` is set if the provider's error code means that sending to the address should
+    # stop. ``refuses_marketing`` is a failure because of an opt-out of WhatsApp's marketing.
     dead_address = receipt.suppress and not contradicts(receipt, state)
     return dead_address or receipt.state is ReceiptState.OPTED_OUT or receipt.refuses_marketing

@@ -86,6 +86,8 @@ def answered_step(
     too many messages to list them all. ``plans`` are by the sequence's id. ``is_secret`` identifies
     messages such as login codes, which are skipped in the search for the latest message.
     """
+    # First case: the reply has an answer and the code of a sequence. ``steps`` has each sequence's
+    # latest step that was sent to this number.
     coded = coded_texts(reply)
     steps = {each.plan.id: each for each in reversed([*_steps(messages, plans)])}
     named = [
@@ -95,22 +97,29 @@ def answered_step(
     ]
     if named:
         return _only_open(named)
+    # Second case: without such a code, the reply answers the latest message. That message must come
+    # from a sequence, and the reply must be one of that sequence's words.
     visible = (each for each in messages if each.sequence or not is_secret(each.record))
     if not is_complete or (latest := next(visible, None)) is None:
         return None
     step = next(_steps([latest], plans), None)
     if step is None or (answered := _as_answer(step, [reply.text])) is None:
         return None
+    # ``plan.reply`` are the words that acknowledge, and ``plan.decline`` those that decline.
     words = (*step.plan.reply, *step.plan.decline)
     if any(is_answer(text, words) for text, _ in coded):  # its code names another sequence
         return None
+    # Last, collect the rivals: the messages that the person could also have meant. These are the
+    # last day's messages of sequences that had not ended when the latest message was sent. The
+    # reply counts only if all rivals belong to the latest message's sequence.
     rivals = [
         each
         for each in messages
         if each.sequence and reply.at - each.at < _DOUBTFUL_FOR
         if not _had_ended(plans.get(each.sequence), latest.at)
     ]
-    # The reply may have gone to another of the site's numbers, where it answers something else.
+    # If the reply has arrived through another channel, provider or tenant's account than the latest
+    # message used, it may answer the last message that was sent that way, which is a rival too.
     if not is_in_conversation(latest.record, reply):
         rivals += filter(
             None, [next((e for e in visible if is_in_conversation(e.record, reply)), None)]
@@ -158,5 +167,6 @@ def _only_open(named: Collection[AnsweredStep]) -> AnsweredStep | None:
 
 
 def _had_ended(plan: SequencePlan | None, at: datetime) -> bool:
+    """Whether the sequence was acknowledged or cancelled before this time."""
     ending = (plan.acknowledged or plan.cancelled) if plan else None
     return ending is not None and ending.at < at

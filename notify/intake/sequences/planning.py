@@ -46,6 +46,9 @@ def plan_steps(
     ``InvalidNotification``.
     """
     planned = [_plan(each, anchors, start) for each in steps]
+    # Let a step expire when a later step supersedes it. Exempt are a step that is sent at once (not
+    # ``is_timed``), one that must be sent even after the recipient has acknowledged the sequence,
+    # and one that goes into a digest.
     for number, (facts, step) in enumerate(zip(steps, planned, strict=True)):
         gives_way = facts.step.is_timed and not (step.even_if_acknowledged or facts.is_digested)
         if gives_way and not step.overdue:
@@ -54,6 +57,7 @@ def plan_steps(
 
 
 def _plan(facts: StepFacts, anchors: Mapping[str, date | datetime], start: datetime) -> PlannedStep:
+    """Plans one step, without regard to the others."""
     step = facts.step
     anchor = anchors[step.of] if step.of else start
     zone = facts.zone or (anchor.tzinfo if isinstance(anchor, datetime) else None) or UTC
@@ -62,9 +66,12 @@ def _plan(facts: StepFacts, anchors: Mapping[str, date | datetime], start: datet
         field = f"variables.{step.of}" if step.of else "sequence"
         problem = f"makes the step {step.name} due more than {MAX_SPAN.days} days from now"
         raise InvalidNotification(field, problem)
+    # Only a reminder has a deadline. A step that is due before the start is moved to the start,
+    # unless it is overdue.
     deadline = _deadline(anchor, zone) if step.before is not None else None
     at = max(due, start)
     is_overdue = due < start - JUST_PASSED or (deadline is not None and deadline <= at)
+    # The step expires at its deadline or after its template's lifetime, whichever is earlier.
     limits = [each for each in (deadline, facts.lifetime and at + facts.lifetime) if each]
     expires = limits and not (facts.is_digested or is_overdue)
     return PlannedStep(
@@ -77,12 +84,18 @@ def _plan(facts: StepFacts, anchors: Mapping[str, date | datetime], start: datet
         topic=step.topic,
         priority=step.priority,
         even_if_acknowledged=step.even_if_acknowledged,
+        # A step that keeps order waits for its recipient's earlier steps. A reminder does not.
         keeps_order=step.before is None,
         overdue=is_overdue,
     )
 
 
 def _due(step: SequenceStep, anchor: date | datetime, zone: tzinfo) -> datetime:
+    """Returns when a step is due: at its offset from the anchor.
+
+    If the step has a time of day (``time``), the offset is in calendar days, and the step is due at
+    that local time.
+    """
     offset = timedelta(seconds=step.offset)
     if step.time is not None:
         day = anchor.astimezone(zone).date() if isinstance(anchor, datetime) else anchor
@@ -108,6 +121,7 @@ def _expiry_among(steps: Sequence[PlannedStep], own: PlannedStep) -> datetime | 
     """
     later = [e for e in steps if e.recipient == own.recipient and e.at > own.at and not e.overdue]
     next_at = min((each.at for each in later), default=None)
+    # ``keeps_order`` is false exactly for a reminder.
     replaced = [
         min(each.at, own.at + _LONGEST_LIFETIME).astimezone(UTC)
         for each in later

@@ -60,6 +60,9 @@ class ContentStore(Database):
 
     def add(self, copies: Collection[KeptCopy]) -> int:
         """Stores the copies that the table does not have yet, and returns their number."""
+        # A copy is identified by its first three fields: the notification's id, the generation (the
+        # number of the send under that id), and the time of acceptance, which tells two uses of an
+        # id apart.
         new = {each[:3]: each for each in copies}
         if not new:
             return 0
@@ -67,6 +70,7 @@ class ContentStore(Database):
             _add_to_size(connection, 0)
             for row in _with_ids(connection, {each.id for each in copies}):
                 new.pop(row[1:], None)
+            # Number the new rows from the current time, but always above the existing rows.
             last = connection.scalar(select(func.max(_KEPT.seq))) or 0
             rows = [
                 each._asdict()
@@ -122,7 +126,8 @@ class ContentStore(Database):
     ) -> list[int]:
         """Returns the ``seq`` of each copy that went to one of these addresses or people.
 
-        ``keys`` and ``people`` are hashes. An email's further addressees count too.
+        ``keys`` and ``people`` are hashes. An email's further addressees count too. With ``until``,
+        only the notifications that were created up to that time count.
         """
         conditions: list[ColumnElement[bool]] = [_KEPT.recipient_key.in_(keys)]
         if people:
@@ -170,6 +175,7 @@ class ContentStore(Database):
                 rows = connection.execute(oldest).all() if excess > 0 else []
             if not rows:
                 return total
+            # For each row, the bytes that deleting the rows before it would free.
             freed = accumulate((row.size for row in rows), initial=0)
             total += self.remove(
                 [r.seq for r, sum in zip(rows, freed, strict=False) if sum < excess]
@@ -192,6 +198,7 @@ def _add_to_size(connection: Connection, size: int) -> None:
 
 
 def _with_ids(connection: Connection, ids: Collection[str]) -> Sequence[Any]:
+    """Returns each stored copy of these ids as its ``seq``, and then its identifying fields."""
     query = select(*_KEPT["seq", "id", "generation", "accepted_at"])
     return connection.execute(query.where(among(connection, _KEPT.id, ids))).all()
 

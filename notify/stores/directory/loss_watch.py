@@ -51,6 +51,9 @@ HOLD_REMEDY: Final = "notify recover --yes"
 
 # Lua functions, in which ``state`` is the key of the hash above. ``watch_restore`` compares the
 # hash with what the calling process remembers, and begins a wait or a hold if that shows a loss.
+# It first checks for an older copy of Redis (a fallen counter or a new backup's mark), which begins
+# a hold, and then for a fallen position, which begins a wait. ``later_ms`` returns Redis's time in
+# milliseconds, raised above its argument if necessary.
 WATCH_FUNCTIONS: Final = """
 local function later_ms(than)
   local time = redis.call('TIME')
@@ -130,7 +133,10 @@ class RestoreState:
     is_marked: bool = False
     """Whether Redis is from a backup, and waits for ``notify recover``."""
     is_restored: bool = False
-    """Whether the main Redis (``redis.url``) has lost data, and not only a cluster's shard."""
+    """Whether the main Redis (``redis.url``) has lost data, and not only a shard.
+
+    Shards are the servers of an optional Redis cluster that holds the claims and results of sends.
+    """
 
     @property
     def is_held(self) -> bool:
@@ -155,8 +161,11 @@ class LossReport:
 
 
 def _read_state(fields: list[str | None]) -> RestoreState:
+    """Parses the fields of the hash that ``RestoreWatch.state_command`` reads."""
     position, lost, ended, held, restored, snapshot, noticed = fields
     lost_at = instant_from_ms(since) if (since := lost or held) else None
+    # Redis is from a backup, but no process has begun the hold yet. Report the wait that the next
+    # claim will begin.
     if snapshot is not None and snapshot != noticed:
         lost_at, ended = site_now(), None
     return RestoreState(
@@ -248,7 +257,7 @@ class RestoreWatch:
         return bool(self._redis.run(_END_HOLD, [self.key], [began.hold, int(began.is_marked)]))
 
     def report_loss(self) -> None:
-        """Makes ``notify doctor`` and the alert report the latest loss of claims or results.
+        """Makes ``notify doctor`` and monitoring report the latest loss of claims or results.
 
         They report it until ``review_losses`` is called.
         """

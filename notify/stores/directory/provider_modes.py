@@ -48,4 +48,11 @@ end
 ``apply_mode`` writes that key from a restored copy. ``adopt_mode`` compares the key with the copy's
 fields (``known``), and returns up-to-date fields if they differ. ``prefix`` ends with a colon, and
 ``account`` is "CHANNEL:PROVIDER".
+
+The copy's field ``kept_until`` is its expiry in epoch seconds. It outlasts the mode by
+``FACT_KEPT`` seconds, so that it can still correct an old backup.
+
+After a loss of data, notifications wait until the restore is complete. If ``apply_mode`` changes a
+mode, it sets the key ``consent:settling`` for two seconds. The restore does not complete while that
+key exists, so workers learn of a disabled provider before they send again.
 """

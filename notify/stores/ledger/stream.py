@@ -51,6 +51,9 @@ _MAX_PROVIDER_ID: Final = 256
 UNSENT_SECOND_TRY: Final = State.UNDELIVERED
 """The state of an entry which says that no provider accepted a second try (the resending of an
 undelivered message through another provider). No other entry has this state."""
+# The states that an entry may have. ``CLOSED_STATES`` end a notification with neither a send nor a
+# failure, as when it is skipped. An entry in one of the ``DEAD_STATES`` (cancelled, failed,
+# unknown) is also valid if it gives a reason.
 _STATES: Final = (State.SENT, State.WAITING, State.CANCELLED, UNSENT_SECOND_TRY, *CLOSED_STATES)
 _encode: Final = reused_encoder()
 
@@ -61,6 +64,9 @@ Entries = dict[str, NotificationRecord | None]
 
 class RecordStream:
     """Reads and removes the entries of all partitions' streams.
+
+    A single Redis is one partition. A Redis cluster has several, spread over its servers (shards).
+    ``of`` are the partitions to use, by default those of ``redis`` and ``prefix``.
 
     Thread-safe. Every method raises ``LedgerUnavailable``.
     """
@@ -77,6 +83,7 @@ class RecordStream:
         If a shard is unavailable, its error is raised. With ``on_error``, the error is passed to
         that function instead, and the shard's partitions are left out.
         """
+        # ``own`` directs a command to the server that has the partition.
         reads = {p: p.own(Command[int]("XLEN", p.stream)) for p in self._partitions.all}
         try:
             self._partitions.execute(*reads.values())
@@ -84,10 +91,12 @@ class RecordStream:
             if on_error is None:
                 raise
             on_error(error)
+        # A command to an unavailable shard has no ``reply``.
         return {each: read.reply for each, read in reads.items() if getattr(read, "reply", 0)}
 
     def dropped(self) -> int | None:
         """Returns how many records never reached the archive; None if a partition is unreadable."""
+        # Each partition counts them in its marker, a hash with the partition's bookkeeping.
         reads = [
             p.own(Command[str | None]("HGET", p.marker, MarkerField.DROPPED, optional=True))
             for p in self._partitions.all
@@ -173,7 +182,8 @@ def encode_entry(
     """Returns the JSON for an entry's field ``r``.
 
     ``masked`` is the masked recipient, ``recipient_key`` the recipient's hash, and ``accepted`` the
-    time of acceptance in epoch seconds.
+    time of acceptance in epoch seconds. ``generation`` numbers the sends under one id, and
+    ``extras`` are the optional fields.
     """
     values = (
         *(id, generation, state, channel, priority, masked, recipient_key, accepted),
@@ -197,9 +207,12 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
         template, labels, callback, provider, provider_id = values[8:13]
         extras = values[13] if len(values) > 13 and isinstance(values[13], dict) else {}
         attempts: tuple[dict[str, Any], ...] = ()
+        # The history may span several sends of the id (generations). Keep this one's attempts.
         if fields["h"]:
             history = map(read_attempt, json.loads(f"[{fields['h']}]"))
             attempts = tuple(each for each in history if each["generation"] == generation)
+        # A waiting or skipped notification takes its reason from its last attempt, unless that is
+        # an ``EVENT``: an entry in a workflow's history that is not a failure.
         has_reason = state in (State.WAITING, State.SKIPPED)
         last = attempts[-1] if attempts and has_reason else {}
         failure = {} if last.get("outcome") == EVENT else last

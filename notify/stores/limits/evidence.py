@@ -93,17 +93,27 @@ def evidence_of(failure: DeliveryFailure, *, overdue: bool = False) -> FailureKi
     """
     if isinstance(failure, UnknownOutcome):
         return FailureKind.SILENCE
+    # A refusal for good. ``CannotSend`` is left out, because it only means that this provider
+    # cannot send the message, while another may. ``is_unlisted`` says that the code is not a known
+    # one.
     if isinstance(failure, PermanentFailure) and not isinstance(failure, CannotSend):
         is_bug = failure.reason is Reason.INTERNAL_ERROR
         return FailureKind.UNEXPLAINED if failure.is_unlisted or is_bug else FailureKind.RECIPIENT
     if failure.reason is Reason.RECIPIENT_UNAVAILABLE:
         return FailureKind.RECIPIENT
+    # Greylisting is a mail server's temporary refusal of a sender that it does not know yet.
     if failure.reason is Reason.GREYLISTED:
         return FailureKind.REFUSAL if overdue else FailureKind.DEFERRED
+    # The provider says that we send too fast. HTTP 503 means that the service is unavailable, so it
+    # is not taken for a rate limit.
     if failure.slow_down and failure.reason is Reason.PROVIDER_BUSY and failure.code != "503":
         return FailureKind.ACCOUNT if overdue else FailureKind.LIMITED
+    # ``fault`` says what may have caused the failure: this message (its destination, sender or
+    # template), our vendor account, or an outage. ``back_off`` marks a rate limit that delays only
+    # this message.
     if failure.fault is FaultScope.MESSAGE and failure.back_off and not overdue:
         return FailureKind.DEFERRED  # the limit of one sender or region
+    # ``at_recipient`` marks a mail server's error in reply to RCPT, which may concern one domain.
     if failure.fault is FaultScope.MESSAGE or failure.at_recipient:
         return FailureKind.REFUSAL
     if failure.fault is FaultScope.ACCOUNT:
@@ -120,5 +130,6 @@ def evidence_of_receipt(reason: str | None, *, urgent: bool = False) -> FailureK
     """
     if not urgent and reason in (Reason.RECIPIENT_REFUSED, Reason.RECIPIENT_UNAVAILABLE):
         return None
+    # These reasons mean that the provider has rejected our account or our sender.
     blames_us = reason in (Reason.PROVIDER_DENIED, Reason.PROVIDER_REFUSED)
     return FailureKind.BLAMED if blames_us else FailureKind.UNDELIVERED

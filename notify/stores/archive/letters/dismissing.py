@@ -27,12 +27,16 @@ from notify.stores.archive.schema import DEAD_LETTERS, REPLAY_LETTERS
 DISMISSED_REMARK: Final = "it was dismissed before its turn"
 _PAGE_SIZE: Final = 500
 _LOCK: Final = 0x6E6F7471  # the key of an advisory lock; any otherwise unused number will do
+# This table has a row for each letter of a replay, and ``dead_seq`` is the letter's number. The
+# replay sets ``generation`` (the number of the new send) when it takes the letter, and ``result``
+# when it is done with it.
 _REPLAYS: Final = REPLAY_LETTERS.c
 # The condition that a letter waits in its replay. That includes one that the replay has failed to
 # publish, because a resumed replay tries it again.
 _WAITS: Final = _REPLAYS.generation.is_(None) & (
     func.coalesce(_REPLAYS.result, "failed") == "failed"
 )
+# The condition that a replay has taken the letter, and has no result for it yet.
 _IS_TAKEN: Final = exists().where(
     _REPLAYS.dead_seq == DEAD_LETTERS.c.seq,
     _REPLAYS.generation.is_not(None),
@@ -90,13 +94,17 @@ def dismiss(archive: Database, wanted: DeadLetterFilter | Sequence[int]) -> int:
     with archive.reading() as connection:
         seqs = connection.scalars(_select_open(connection, wanted, columns.seq)).all()
     for start in range(0, len(seqs), _PAGE_SIZE):
-        # A receipt or a replay may have closed some of them meanwhile.
+        # A replay or a provider's delivery receipt may have closed some of them meanwhile.
         still_open = columns.seq.in_(seqs[start : start + _PAGE_SIZE]), columns.state + "" == OPEN
         with archive.writing() as connection:
+            # A writer of receipts locks the notifications' records and then the letters. Lock in
+            # the same order, to avoid a deadlock.
             lock_records(connection)
             lock_replays(connection)
             change = update(DEAD_LETTERS).where(*still_open, ~_IS_TAKEN).values(state=DISMISSED)
             closed = connection.scalars(change.returning(columns.seq)).all()
+            # Give the dismissed letters a result in the replays in which they wait, so that those
+            # replays skip them.
             left_out = update(REPLAY_LETTERS).where(_REPLAYS.dead_seq.in_(closed), _WAITS)
             at = micros(site_now())
             connection.execute(left_out.values(result=DISMISSED, note=DISMISSED_REMARK, at=at))

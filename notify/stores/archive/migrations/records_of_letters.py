@@ -32,7 +32,8 @@ _STATES: Final = ("cancelled", "failed", "unknown")
 def add_records(connection: sa.Connection) -> int:
     """Fill the empty tables of records, and return the highest change number that was used.
 
-    A record gets its letter's ``seq`` both as its own ``seq`` and as its change number.
+    Every change to a record has a number, so that readers can poll for later changes. A record gets
+    its letter's row number (``seq``) both as its own ``seq`` and as its change number.
     """
     names = ("dead_letters", "notifications", "notification_labels", "activity")
     letters, *targets = (sa.Table(name, sa.MetaData(), autoload_with=connection) for name in names)
@@ -41,11 +42,14 @@ def add_records(connection: sa.Connection) -> int:
     seconds: dict[tuple[Any, ...], float] = defaultdict(float)
     last_change = 0
     for page in _pages(connection, letters):
+        # Insert the page's records. Only the labels of an id's latest generation are indexed.
         records = [record for of_id in page for record in _generations(map(_record, of_id))]
         labels = [label for record in records if record["latest"] for label in _labels(record)]
         connection.execute(sa.insert(records_table), records)
         if labels:
             connection.execute(sa.insert(labels_table), labels)
+        # Sum up the table ``activity``, which feeds the charts: for each quarter hour, channel,
+        # provider and state, the number of records and their seconds from acceptance to outcome.
         for record in records:
             at = record["changed_at"] // _QUARTER_HOUR * _QUARTER_HOUR
             key = at, record["channel"], record["provider"] or "", record["state"]
@@ -78,9 +82,12 @@ def _pages(connection: sa.Connection, letters: sa.Table) -> Iterator[Iterable[li
 
 
 def _record(letter: sa.Row[Any]) -> _Values:
+    """Return the row of ``notifications`` for a dead letter."""
     attempts = [
         each for each in json.loads(letter.attempts) if each.get("generation") == letter.generation
     ]
+    # If a provider never responded, the message may have been sent. The record then shows that
+    # attempt and, unless it was cancelled, the state "unknown".
     unanswered = [each for each in attempts if each.get("outcome") == "unknown"]
     last = (unanswered or attempts or [{}])[-1]
     content = json.loads(letter.notification or "{}")
@@ -88,6 +95,7 @@ def _record(letter: sa.Row[Any]) -> _Values:
         state = "cancelled"
     else:
         state = "unknown" if unanswered or letter.reason == "unknown_outcome" else "failed"
+    # ``first_queued`` comes from the publisher's clock, and may be missing or far in the future.
     created_at = letter.first_queued
     if created_at is None or created_at - letter.dead_at > _MAX_CLOCK_SKEW:
         created_at = letter.dead_at
@@ -134,7 +142,11 @@ def _generations(records: Iterable[_Values]) -> list[_Values]:
 
 
 def _is_later_use(record: _Values, other: _Values) -> bool:
-    """Whether ``record`` is of a new notification that has reused the id of ``other``."""
+    """Whether ``record`` is of a new notification that has reused the id of ``other``.
+
+    That is so if it was accepted after the other's outcome, and is not a later generation of it. It
+    must also have made an attempt, because a letter without one may be a mere duplicate.
+    """
     accepted = min(record["created_at"], record["changed_at"])
     return bool(
         record["generation"] <= other["generation"]
@@ -144,6 +156,7 @@ def _is_later_use(record: _Values, other: _Values) -> bool:
 
 
 def _labels(record: _Values) -> Iterator[_Values]:
+    """Yield the record's rows of ``notification_labels``, which has each label as a hash."""
     place = {name: record[name] for name in ("state", "channel", "created_at", "seq")}
     for name, value in json.loads(record["labels"]).items():
         hashed = blake2b(f"{name}={value}".encode(errors="replace"), digest_size=8)

@@ -64,6 +64,9 @@ sent again (a *replay*), until that send has a record.
 """
 
 _RECORDS: Final = NOTIFICATIONS.c
+# The *label index* has an entry for each label of each id's latest record: the label's hash, and
+# the record's state, channel and row number (``seq``). Dead letters (the stored copies of failed
+# notifications) have their labels in another table, ``LABELS``.
 _INDEX: Final = NOTIFICATION_LABELS.c
 _LETTERS: Final = DEAD_LETTERS.c
 # These columns are wrapped in expressions, so that the planner cannot use an index on them, which
@@ -94,7 +97,9 @@ def count_descendants(archive: Database, id: str) -> StateCounts:
 
 
 def _count_in_digests(connection: Connection, id: str) -> StateCounts:
+    """Counts the messages that digests have sent for the broadcast's runs."""
     counts, keys = StateCounts(), (_INDEX.state, _INDEX.channel)
+    # For each state and channel, count all messages, and the failed ones that were replayed.
     letter = select(_letter_state()).select_from(NOTIFICATIONS).where(_RECORDS.seq == _INDEX.seq)
     of_dead = case((_INDEX.state.in_(DEAD_STATES), letter.scalar_subquery()))
     numbers = func.count(), func.count().filter(of_dead == REPLAYED)
@@ -144,6 +149,7 @@ def _count_labelled(connection: Connection, id: str) -> StateCounts:
         _count_ranges(), {"id": clean(id), "label": label_key(BROADCAST_LABEL, id)}
     )
     counts = +StateCounts({(channel, state): number for channel, state, number in rows})
+    # Move the failures that were replayed, and have no newer record yet, to the state None.
     if _may_have_letter(connection, id, "state", REPLAYED):
         replayed = select(_RECORDS.channel, _RECORDS.state, func.count(_RECORDS.seq.distinct()))
         replayed = replayed.select_from(LABELS).join(
@@ -174,6 +180,7 @@ def _count_ranges() -> Select[Any]:
     parent = select(func.count()).where(
         _RECORDS.id == bindparam("id"), _LATEST, state == _STATE, _RECORDS.channel == channel
     )
+    # The broadcast or event itself (the parent) has the label too, and must not be counted.
     number = entries.scalar_subquery() - parent.scalar_subquery()
     return select(channel, state, number).select_from(states.join(channels, true()))
 
@@ -218,6 +225,8 @@ def open_failures(
     at ``cancelled_at``, only those that were replayed afterwards count.
     """
     reason, states = func.coalesce(_RECORDS.reason, ""), (*FAILED_STATES, State.SKIPPED)
+    # A failure is a failed record, or one that was skipped because its address was no longer the
+    # person's. Its dead letter must be open, if it has one.
     is_open = (
         _STATE.in_(FAILED_STATES) | (_STATE.in_(states) & (reason == str(Reason.UNREACHABLE))),
         reason.not_in([*map(str, INTENDED_REASONS)]),
@@ -225,6 +234,7 @@ def open_failures(
     )
     own, *_ = sources = _in_states(id, states)
     if cancelled_at:
+        # A replay begins a new generation (one send of an id), whose record has a new time.
         sources = [own.where(_INDEX.created_at >= micros(cancelled_at), _RECORDS.generation > 1)]
     return _first_records(archive, [each.where(*is_open) for each in sources], limit)
 
@@ -251,9 +261,12 @@ def open_concerns(
 ) -> tuple[list[NotificationRecord], bool]:
     """Returns the failures that need attention in a broadcast's runs, and a flag.
 
-    Those are the records that each run's ``Judgment.concerns`` names, unless their dead letters are
-    closed. The flag is true if runs that release 0.5 or earlier has stored still lack their
-    results, so that the list may be incomplete. ``keep_sent`` is the records' retention in seconds.
+    A background job stores with each run whether it has reached its person (its result), and the
+    ids of its failures that need attention (its *concerns*). This returns the records of those ids,
+    unless their dead letters are closed.
+
+    The flag is true if runs that release 0.5 or earlier has stored still lack their results, so
+    that the list may be incomplete. ``keep_sent`` is the records' retention in seconds.
     """
     runs = NOTIFICATIONS.alias("runs")
     named = runs.c.result_concerns
@@ -262,9 +275,11 @@ def open_concerns(
     else:
         ids = func.json_array_elements_text(cast(named, JSON)).table_valued("value")
     with _reading(archive) as connection:
+        # Compute the concerns of the runs that have changed since that job last saw them.
         judged, is_unfilled = preview_results(connection, keep_sent)
         fresh = {run.seq: new.concerns for run, new in judged if run.parent == id}
         is_fresh = among(connection, _RECORDS.id, [clean(e) for own in fresh.values() for e in own])
+    # For the other runs, use the stored concerns, which are a JSON array of ids.
     stored = select().select_from(runs).join(ids, true())
     stored = stored.join(NOTIFICATIONS, _RECORDS.id == ids.c.value).order_by(runs.c.seq)
     stored = stored.where(
@@ -332,6 +347,12 @@ def _labelled(id: str) -> Select[Any]:
 
 
 def _links(id: str) -> Any:
+    """Returns a subquery of the links of the broadcast's runs, except the cancelled runs.
+
+    A link has the digest's id (``digest``), the hash of the label that the digest's messages carry
+    (``digest_label``), and the comma-separated channels whose messages were rendered without this
+    run (``digest_missed``).
+    """
     return select_links(id).where(_RECORDS.state != str(State.CANCELLED)).subquery()
 
 

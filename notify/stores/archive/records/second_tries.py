@@ -45,15 +45,22 @@ def add_unsent_attempts(connection: Connection, unsent: Iterable[NotificationRec
 
     A second try that no provider has accepted gets no record of its own. The caller must hold
     ``lock_records``. Repeating the call changes nothing, and an erased record is not created again.
+
+    Each send of an id is a *generation* with its own record. ``FIRST`` and ``SECOND`` are the
+    generation numbers of the two tries.
     """
     for each in unsent:
         own = _RECORDS.id == each.id, _RECORDS.generation == FIRST
         if (row := connection.execute(select(NOTIFICATIONS).where(*own)).first()) is None:
             continue
         first = record_from_row(row)
+        # Drop the second try's attempts that an earlier call has added, so that none is doubled.
         attempts: list[dict[str, Any]] = [e for e in first.attempts if e["generation"] != SECOND]
         text = json.dumps([*attempts, *each.attempts], separators=(",", ":"))
         connection.execute(update(NOTIFICATIONS).where(*own).values(attempts=text))
+        # Add the new failed attempts to the providers' error counts. A transaction that runs in
+        # parallel with other writers (a ``turn``) collects them, and writes them just before its
+        # commit.
         if turn := current_turn(connection):
             turn.failures += new_failures(each, first)
         else:

@@ -92,7 +92,8 @@ def lock_records(connection: Connection) -> int:
     """Keeps other writers out until the transaction ends, and returns the last change's number.
 
     Call it before locking any dead letter, or a receipt that closes that letter would deadlock.
-    Within a ``WriteTurn``, only that turn's partitions are locked.
+    A *turn* (``WriteTurn``) is a transaction that runs in parallel with other writers. It has
+    already locked its own partitions and has its own block of numbers, so nothing more is locked.
     """
     if turn := current_turn(connection):
         return turn.change
@@ -139,16 +140,23 @@ def save_records(
     Repeats and order make no difference, and a state never goes back. If an id is used for a new
     notification after its retention has ended, the records of its earlier use are deleted. Each new
     state gets its callback, and receipts that arrived before their record are applied.
+
+    ``subscriptions`` says which callbacks (status webhooks) the applications want. ``sharing``
+    gives the providers that use the same vendor account, whose receipts may arrive at one URL.
     """
     records = list(records)
     if not records:
         return []
     change = lock_records(connection)
+    # If no provider has accepted a second try (the resending of an undelivered message), it gets no
+    # record. Its attempts are added to the record of the first try.
     if unsent := [each for each in records if each.is_unsent]:
         add_unsent_attempts(connection, unsent)
         records = [each for each in records if not each.is_unsent]
     stored = _StoredRecords(connection, {record.id for record in records})
     news = _merge(connection, records, stored, change, subscriptions)
+    # Save what follows from these records: the outcomes from receipts that were waiting for them,
+    # and the failures of the runs in a digest (a combined message) that has expired unsent.
     save_records(
         connection, _match_receipts(connection, stored.known, sharing), subscriptions, sharing
     )
@@ -164,12 +172,15 @@ def save_receipts(
 ) -> int:
     """Stores and applies the receipts in the caller's transaction; returns how many were new."""
     change, columns = lock_records(connection), NOTIFICATIONS.c
+    # Drop the duplicates, and find the notifications' ids. Some receipts have only the provider's
+    # own message id.
     new = new_receipts(connection, receipts)
     ids = {each.id for each in new.values() if each.id}
     if others := {each.provider_id for each in new.values() if each.provider_id and not each.id}:
         theirs = among(connection, columns.provider_id, others), columns.provider_id.is_not(None)
         ids.update(connection.scalars(select(columns.id).where(*theirs)))
     turn = current_turn(connection)
+    # ``NeedsAllPartitions`` rolls the turn back, and the work is repeated under the full lock.
     if turn and any(partition_of(id) not in turn.partitions for id in ids):
         raise NeedsAllPartitions
     stored = _StoredRecords(connection, ids)
@@ -232,6 +243,8 @@ def _merge(
     ``before`` and the last ``change`` were read under the lock. ``before.known`` is updated.
     """
     columns, known, numbers = NOTIFICATIONS.c, before.known, dict(before.numbers)
+    # Step 1: merge in memory. ``news`` are the records to return, ``counted`` those with a new
+    # state, ``failures`` the new failed attempts, and ``replaced`` each change as (old, new).
     news, counted, failures, replaced = [], [], [], []
     for record in _with_first_deliveries(connection, records, known):
         if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
@@ -239,12 +252,15 @@ def _merge(
             # the record at the top of all lists, and keep it from expiring.
             record = replace(record, created_at=record.changed_at)
         generations, key = known[record.id], (record.id, record.generation)
+        # If the id was reused for a new notification, only the later use is kept.
         if generations and any(_is_later_use(other, record) for other in generations.values()):
             continue
         for other in [each for each in generations.values() if _is_later_use(record, each)]:
             release_receipts(connection, record)
             delete_records(connection, [other.id], columns.generation == other.generation)
             del generations[other.generation], numbers[other.id, other.generation]
+        # Keep whichever record has advanced further. One that has not may still add the details of
+        # the send, or a click on a link.
         old = generations.get(record.generation)
         if old and old.clicked_at:
             record = replace(record, clicked_at=old.clicked_at)
@@ -265,8 +281,11 @@ def _merge(
         if record.attempts:
             failures += new_failures(record, old)
         change += 1
+        # A record keeps its row number (``seq``), which is the number of its first change.
         numbers[key] = numbers[key][0] if key in numbers else change, change
 
+    # Step 2: update the sums for charts and the counter. A turn does so just before its commit. An
+    # "undelivered" that has turned out to be wrong is subtracted.
     corrected = [old for old, new in replaced if old and _was_delivered_after_all(old, new)]
     if turn := current_turn(connection):
         turn.advance(change)
@@ -281,6 +300,8 @@ def _merge(
     with delivery_changes(connection) as deliveries:
         for old, new in replaced:
             deliveries.replace(old, new)
+    # Step 3: write the records, and add the callbacks. Only an id's latest generation reports a new
+    # state.
     _write_changes(connection, before, numbers)
     named = filter(subscriptions.include, counted)
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
@@ -317,6 +338,8 @@ def _write_changes(
     ``numbers`` has each record's ``seq`` and last change number, by id and generation.
     """
     changed = dict.fromkeys(key[0] for key in numbers if numbers[key] != stored.numbers.get(key))
+    # Collect the rows: ``outcomes`` are updated in place, and ``labelled`` has their numbers by
+    # state, for the label index. The ids in ``rewritten`` are deleted and inserted again.
     rows, labels, outcomes, rewritten = [], [], [], set()
     with_history = []
     labelled: dict[State, list[int]] = defaultdict(list)
@@ -345,6 +368,7 @@ def _write_changes(
     insert_rows(connection, NOTIFICATIONS, rows)
     insert_rows(connection, NOTIFICATION_LABELS, labels)
     update_rows(connection, NOTIFICATIONS, outcomes)
+    # Store which digest each workflow run has joined, as its history says.
     link_written(connection, with_history)
     for state, seqs in labelled.items():
         theirs = among(connection, NOTIFICATION_LABELS.c.seq, seqs)
@@ -399,6 +423,7 @@ def delete_records(
     query = select(columns.seq).where(among(connection, columns.id, ids), *conditions)
     seqs = connection.scalars(query).all()
     count_before_deleting(connection, seqs)
+    # Delete the records' matched receipts and their callbacks, and then the records themselves.
     for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), *((each, []) for each in OUTBOXES)):
         same = columns.id == table.c.id, columns.generation == table.c.generation
         # PostgreSQL would turn EXISTS into a join, for which it may read all records.

@@ -75,9 +75,11 @@ class ContentArchive:
         self._stores = stores
         self._metrics = metrics
         self._dropped = metrics.content_dropped
-        # The first pass checks the whole table, which may have been restored from a snapshot.
+        # The ``seq`` of the last copy that ``sweep`` has checked. A new process starts at 0 and
+        # checks the whole table, which may have been restored from a snapshot.
         self._checked = 0
         self._is_counted = False
+        # If the site keeps no content and the table is empty, ``sweep`` rests until this time.
         self._unused_until = 0.0
         for reason in ("erased", "no_record", "over_budget", "unreadable"):
             self._dropped.labels(reason)
@@ -92,6 +94,7 @@ class ContentArchive:
         because only Redis knows who has been erased.
         """
         table, copies = self._stores.content, [copy for each in batches for copy in each or ()]
+        # Recompute the table's stored total size once, since a restore may have left it wrong.
         if not self._is_counted:
             table.recount()
             self._is_counted = True
@@ -142,6 +145,7 @@ class ContentArchive:
         if not copies:
             return []
         try:
+            # This raises while Redis has lost data and may lack an erasure.
             require_all_erasures(self._stores)
             return are_erased(copies, self._stores)
         except LedgerUnavailable as error:

@@ -93,7 +93,7 @@ class TenantAccounts:
     def take_trial(self, account: "OpenAccount", lease: float) -> bool:
         """Returns whether the caller may try an account whose breaker is half open.
 
-        Raises ``LedgerUnavailable``.
+        If so, nobody else gets a trial for ``lease`` seconds. Raises ``LedgerUnavailable``.
         """
         return self._stores.accounts.take_trial(account.tenant, account.stored, lease)
 
@@ -112,6 +112,8 @@ class TenantAccounts:
     def success_commands(self, own: OwnAccounts, name: str) -> Sequence[Command[Any]]:
         """Returns the Redis commands that reset an account's failures, if any, after a success."""
         account = own.by_provider[name]
+        # ``has_failed`` is this process's memory of the last send. ``own.health`` has what Redis
+        # knew about the accounts' failures before this send, by the provider's ``name``.
         if not (account.has_failed or name in own.health):
             return ()
         account.has_failed = False
@@ -132,7 +134,8 @@ class TenantAccounts:
 
         ``reservation`` has the account that the attempt used, and says whether the attempt was the
         breaker's trial. An account is *failing* after ``FAILURES_IN_A_ROW`` consecutive failures,
-        or after one denial of access. That is tracked apart from its breaker.
+        or after one denial of access. That is tracked apart from its breaker. ``retry_in`` is the
+        number of seconds until the message's next attempt, or 0 if there is none.
         """
         account, message, store = reservation.account, envelope.notification, self._stores.accounts
         assert account is not None
@@ -142,8 +145,10 @@ class TenantAccounts:
         counts = not (evidence in _HARMLESS or failure.is_blocked)
         if not (counts or reservation.account_trial):
             return
-        # If a retry is refused, the cause may be the message and not the account. So a retry counts
-        # for the breaker only if it shows an outage, or is the breaker's trial.
+        # ``result`` is "failed" for an outage, "ok" if only the message is at fault, and otherwise
+        # "refused" or "error". If a retry is refused, the cause may be the message and not the
+        # account. So a retry counts for the breaker only if it shows an outage, or is the breaker's
+        # trial.
         result: str = breaker_result(failure, reservation.first_attempt)
         is_evidence = result == "failed" or reservation.first_attempt or reservation.account_trial
         account.has_failed = True
@@ -163,7 +168,7 @@ class TenantAccounts:
             # The provider as a whole counts as failing after three distinct failures, and failures
             # with the same ``name`` count as one. All of a tenant's failures get one name, so that
             # a single tenant cannot cause that. The exception is a refusal of the site's own
-            # credentials, which concerns everybody.
+            # credentials, which concerns everybody: each such attempt gets a name of its own.
             name = f"tenant {account.tenant}"
             # The site's credentials were used unless the account has its own, or is unusable.
             is_shared = not (account.stored.has_secrets or account.problem)

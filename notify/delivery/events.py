@@ -44,7 +44,13 @@ _NO_ENDPOINT: Final = Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its
 
 
 class EventPipeline(EvaluatingPipeline):
-    """Turns each event into deliveries to the tenant's endpoints. Thread-safe."""
+    """Turns each event into deliveries to the tenant's endpoints. Thread-safe.
+
+    ``name`` and ``settings`` are the channel's. The base class claims a message, that is, locks its
+    id in the ledger (each id's state in Redis), and calls ``_problem`` and ``_reserve`` for that.
+    Its method ``close`` records an end without a dead letter, and ``record_step`` records and
+    publishes a wait or a dead letter.
+    """
 
     def __init__(self, name: str, settings: ChannelSettings, **parts: Any) -> None:
         super().__init__(name, settings, **parts)
@@ -67,7 +73,11 @@ class EventPipeline(EvaluatingPipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> Handled:
-        """Handles one event from the queue: publishes its deliveries, or lets it wait or end."""
+        """Handles one event from the queue: publishes its deliveries, or lets it wait or end.
+
+        ``redelivered`` says that RabbitMQ has handed the event out before, and ``on_trial`` that it
+        was taken from a paused queue as a test.
+        """
         # Claim (lock) the event's id in Redis, and read the tenant and its endpoints along with
         # that. ``Handled`` means that the message has been dealt with already, as a duplicate is.
         id = envelope.notification.tenant or ""
@@ -108,6 +118,7 @@ class EventPipeline(EvaluatingPipeline):
         copies = []
         for id, record in self.ledger.children(event.id, event.content_hash, ids).own.items():
             tenant = InternalLabels(record.details.get("labels")).tenant
+            # ``awaits_content`` says that the delivery or its dead letter was lost with a queue.
             if record.awaits_content and tenant in (None, event.tenant):
                 # Date the copy like the original, so that cancellations apply to it alike.
                 first = event.backdated(record.progress.first_queued or event.created_at)
@@ -122,6 +133,7 @@ class EventPipeline(EvaluatingPipeline):
         # ``until_durable`` retries a call while Redis or RabbitMQ is unavailable.
         wanted = self.until_durable(partial(self._wanted, event, endpoints))
         children = [delivery_id(event.id, id) for id in wanted]
+        # ``off`` is the entry in the suppression list that disables the endpoint, or None.
         if disabled := {id: off for id, off in wanted.items() if off}:
             self.until_durable(partial(self._archive_missed, envelope, disabled, now))
         if not (ids := [id for id in wanted if id not in disabled]):
@@ -132,6 +144,8 @@ class EventPipeline(EvaluatingPipeline):
             return (member_message(envelope, delivery_of(event, id), now) for id in ids)
 
         self.until_durable(lambda: self._publisher.publish(messages()))
+        # End the event as ``Routed`` (handed on to its deliveries), with their number in its
+        # history.
         progress = FanOutProgress(published=len(ids), audience=len(ids))
         summary = summary_event(envelope, progress, f"deliveries: {len(ids)}", now)
         return self.close(envelope, claim, Routed(), [summary], children)
@@ -159,6 +173,8 @@ class EventPipeline(EvaluatingPipeline):
                 recorded.append(delivery.id)
         if letters:
             self._publisher.publish((DEAD, deadletter.encode(each, now=now)) for each in letters)
+        # Record that RabbitMQ has the letters, so that a repeat does not publish them again. These
+        # deliveries were never queued, so each is at its first send (``generation``) and attempt.
         for id in recorded:
             self.ledger.mark_published(id, generation=1, attempt=1)
 
@@ -167,7 +183,8 @@ class EventPipeline(EvaluatingPipeline):
     ) -> dict[str, Suppression | None]:
         """Maps the id of each subscribed endpoint to the suppression that disables it, or to None.
 
-        An endpoint that has been disabled for longer than ``MISSED_WINDOW`` is left out.
+        An endpoint is left out if it is newer than the event, or had been disabled for longer than
+        ``MISSED_WINDOW`` (a week) when the event was created.
         """
         matching = [
             each

@@ -33,6 +33,8 @@ def prepare_sms(notification: Notification, settings: Settings) -> Notification:
     texts = settings.texts
     body = notification.body
     if body is None or not has_segments(notification.channel):
+        # ``for_request`` carries over to the copy the hash by which a repeated request is
+        # recognized.
         changed = notification.evolve(recipient=number)
         return changed.for_request(notification.request_hash)
     # Most messages are short and plain, and need neither counting nor rewriting.

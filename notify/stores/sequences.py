@@ -3,7 +3,7 @@
 A sequence is a series of timed notifications, such as reminders, that one request starts. Its plan
 has the times of the steps, and records whether the sequence was acknowledged or cancelled. Each
 write also goes to the change log, from which Redis can be restored, and a plan expires some time
-after its last step; see ``directory.expiring_subjects``.
+after its last step; see the module ``directory.expiring_subjects``.
 
 The Redis hash ``sequence:HASH`` has the fields ``plan`` and ``kept_until``, and later perhaps
 ``acknowledged`` and ``cancelled``. Each field is written once. HASH is the ``sequence_key`` of the
@@ -34,7 +34,7 @@ local function fields() return redis.call('HMGET', key, '{"', '".join(_FIELDS)}'
 """
 )
 # Stores a plan, unless the key has one that has not expired. ARGV: the plan's JSON, and its expiry
-# in epoch seconds.
+# in epoch seconds. ``log_fact`` replaces the hash, sets its expiry, and logs the write.
 _ADD: Final = Script(
     _PRELUDE
     + """

@@ -1,6 +1,6 @@
 """Builds the messages, such as an email or an SMS, that one step of a workflow sends to a person.
 
-The router (the part of a worker that carries out workflows) calls this module, through
+The router (the part of a worker that carries out workflows) calls this module, through the module
 ``rendering``, once it has chosen a step for a run. A run is one workflow sent to one person, and a
 digest is a run that combines several others, its items. Each message is rendered from the template,
 cut down if it is too large for its channel, and validated. It also gets labels that tie it to its
@@ -82,7 +82,8 @@ class MessageBuilder:
         """Renders the step's message with this id.
 
         A tenant (customer organization) can override a template's texts. If the message is invalid
-        with those overrides, it is rendered with the default texts instead.
+        with those overrides, it is rendered with the default texts instead. The content's
+        ``unfit_texts`` then names the overrides that were dropped, for the run's history.
         """
         tenant = self._evaluation.tenant
         try:
@@ -103,8 +104,9 @@ class MessageBuilder:
         def showing(items: int) -> Rendered:
             rendered = self.address(id, self._content(id, template, tenant, items))
             providers = self._settings.channel(channel).providers
-            # Showing fewer of a digest's items is better than a truncated text, or than a message
-            # that fits only some of the providers.
+            # Each check raises if the message is too large. ``whole`` demands that it fits every
+            # provider uncut: showing fewer of a digest's items is better than a truncated text, or
+            # than a message that fits only some of the providers.
             if items > 1:
                 check_fits(providers, rendered.message, whole=True)
             if digest:
@@ -141,14 +143,16 @@ class MessageBuilder:
             **content.fields,
             **self._passed(channel),
             tenant=run.tenant,
+            # ``via`` names the broadcast that has started the run, if any.
             via=run.via,
             unsubscribe=self._url if channel == "email" and self._is_optional else None,
             template=content.name,
             template_version=content.version,
             expires_at=_expiry(run, step),
             labels=self._labels(channel),
-            # Cancellations are compared with a message's ``created_at``, but with a run's
-            # ``first_queued``. Making them equal lets one cancellation cover both.
+            # A cancellation stops what is older than itself. It goes by a message's ``created_at``,
+            # but by a run's ``first_queued``. Making these two equal lets one cancellation cover
+            # the run and its messages.
             created_at=self._evaluation.envelope.first_queued,
         )
         # Validate as of the step's start, so that a message that is published late is still valid.
@@ -158,6 +162,8 @@ class MessageBuilder:
         # worker's configuration need not have it.
         if run.callback:
             message = message.evolve(callback=run.callback)
+        # This hash depends on the run and not on the rendered text, so a repeat of the message is
+        # recognized as a duplicate even if the template has changed.
         request_hash = child_request_hash(run.content_hash, id)
         return Rendered(message.for_request(request_hash).with_trace(run.trace), content)
 
@@ -168,7 +174,8 @@ class MessageBuilder:
         channel, recipient = self._step.messages[id]
         step, digest, spec = self._step, self._evaluation.digest, CHANNEL_SPECS[channel]
         # Leave the preferences link out of a webhook's text, because a whole team may read it, and
-        # whoever has the link can change the person's preferences.
+        # whoever has the link can change the person's preferences. A webhook (``raw_payload``) is
+        # rendered as text unless the template has a file for its ``data``.
         is_shared_text = spec.raw_payload and spec.content["data"] not in template.texts
         return template.render(
             channel,
@@ -179,6 +186,7 @@ class MessageBuilder:
             digest=digest and replace(digest, items=digest.items[len(digest.items) - items :]),
             person=self._evaluation.person,
             tenant=tenant,
+            # True for a webhook whose URL is known not to be a chat's.
             for_program=is_for_program(channel, recipient, self._settings),
         )
 
@@ -214,8 +222,9 @@ class MessageBuilder:
             labels[TENANT_LABEL] = run.tenant
         if self._step.until:
             labels[UNTIL_LABEL] = self._step.until
-        # Both labels keep the content from being stored after the send. ``as_secret`` also hides a
-        # failed message's content in the console.
+        # ``as_secret`` and ``as_formerly_urgent`` each add a label that keeps the content from
+        # being stored after the send. The first also hides a failed message's content in the
+        # console. The second is for a digest with an item whose content must not be stored.
         if self._evaluation.template.secret:
             return as_secret(labels)
         return as_formerly_urgent(labels) if self._evaluation.has_secret_item else labels
@@ -228,10 +237,12 @@ class MessageBuilder:
         # address must still be the person's at the send, unless the recipient is simply their id.
         is_stored = channel not in run.to and CHANNEL_SPECS[channel].recipient is not PERSON_ID
         channels = dict.fromkeys(each[0] for each in step.messages.values())
-        # ``optional`` lets the person opt out even of a required category. ``with_step`` says that
-        # the message expires with its step, and ``unless`` what would make it unnecessary.
-        # ``ALWAYS`` is the step number of the messages that a workflow sends in addition to its
-        # steps.
+        # ``optional`` lets the person opt out even of a required category, because the workflow's
+        # current files no longer name that category (``is_demoted``). ``after_whatsapp`` makes an
+        # SMS obey an opt-out of WhatsApp's marketing. ``of_tenant`` names the sender fields that
+        # are read from the tenant again at each attempt. ``with_step`` says that the message
+        # expires with its step, and ``unless`` what would make it unnecessary. ``ALWAYS`` is the
+        # step number of the messages that a workflow sends in addition to its steps.
         conditions = Conditions(
             stored=tuple(channels) if is_stored else (),
             optional=evaluation.is_demoted,
@@ -242,6 +253,8 @@ class MessageBuilder:
             unless=() if step.number == ALWAYS else self._awaited_earlier(),
         )
         # ``ALWAYS`` messages and urgent ones ignore quiet hours. All others wait until those end.
+        # Quiet hours from ``run.to`` (``own_quiet``) replace the stored person's, whereas the
+        # workflow's apply only if the person has none.
         if step.number == ALWAYS or run.is_urgent:
             return conditions
         return replace(

@@ -30,7 +30,10 @@ from notify.errors import InvalidNotification
 PERSON_FIELDS: Final = (*ADDRESS_CHANNELS, "language", "zone", "quiet")
 """The fields that say how and when a person is reached, apart from devices and preferences."""
 REPLACED_FIELDS: Final = tuple(name for name in PERSON_FIELDS if name not in OPT_IN_CHANNELS)
-"""The fields that are removed if a request replaces the person's data and does not give them."""
+"""The fields that are removed if a request replaces the person's data and does not give them.
+
+An address on one of the ``OPT_IN_CHANNELS`` stays, because it also records the person's consent.
+"""
 TO_FIELDS: Final = (*PERSON_FIELDS, "push")
 """The fields that a run's ``to`` may give in place of the stored values."""
 ALL_CHANNELS: Final = "*"
@@ -99,10 +102,11 @@ class Person:
     tenant_preferences: tuple[Preference, ...] = ()
     erased_at: datetime | None = None
     stored: bool = False
-    """Whether the id itself is stored. A preference that was set through a link stores no id."""
+    """Whether the id itself is stored. The preferences link in a message has only the id's hash,
+    so a preference that was set through that link stores no id."""
     whatsapp_removed: bool = field(default=False, compare=False)
-    """Whether the change that returned the person has removed their WhatsApp number, because that
-    was also their former number for SMS."""
+    """Set only in the result of an update: whether a change of the SMS number has also removed the
+    WhatsApp number, because both were the same phone."""
 
     @property
     def exists(self) -> bool:
@@ -130,6 +134,7 @@ class Person:
 
     def recipients(self, channel: str) -> tuple[str, ...]:
         """The person's recipients on a channel, whether or not they are suppressed."""
+        # A channel sends to devices (push), to the person's id (the inbox), or to one address.
         kind = recipient_kind(channel)
         if kind is DEVICE:
             return tuple(device.address for device in self.devices)

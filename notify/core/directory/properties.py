@@ -80,6 +80,8 @@ def property_from_text(text: str) -> PropertyValue:
         return 0
     if _DECIMAL_ZERO.fullmatch(word):
         return 0.0
+    # ``truth`` is None unless the word means true or false. A word that is more likely a name, such
+    # as "Vero" (Italian for true), stays text.
     truth = truth_of(word)
     return text if truth is None or may_be_name(word) else truth
 

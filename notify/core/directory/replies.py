@@ -43,7 +43,7 @@ class Reply:
     stop: bool
     at: datetime
     identity: str
-    # Messages that release 0.7 has queued lack the following fields.
+    # The following fields have defaults, because messages that release 0.7 has queued lack them.
     marketing: bool = False
     """Whether it stops or resumes only marketing."""
     also_for: tuple[str, ...] = ()
@@ -54,8 +54,8 @@ class Reply:
     tenants' accounts, but none is known to have the receiving number.
     """
     receivers: tuple[str, ...] = ()
-    """If the tenant is still to be looked up, the keys of the receiving number in the index of
-    accounts' numbers.
+    """If the tenant is still to be looked up, the keys under which to look: Redis has an index from
+    the numbers that receive replies to the tenants' accounts that own them.
     """
 
 
@@ -81,7 +81,7 @@ class ReplyText:
     """
     identity: str
     """A hash that the vendor's repeats of this event share."""
-    # Messages that release 0.6 has queued lack the following fields.
+    # The following fields have defaults, because messages that release 0.6 has queued lack them.
     to: str | None = None
     has_media: bool = False
     part_reference: str | None = None

@@ -6,7 +6,10 @@ a notification can wait in a queue or as a dead letter without limit. For a noti
 older than a guard's retention, a missing key proves nothing, so the worker ends it as ``expired``.
 
 This module has the retention of each guard, and the kinds of notifications that depend on it. A run
-is one workflow sent to one person, and a digest combines several runs, its items.
+is one workflow sent to one person, and a digest combines several runs, its items. Both send
+notifications of the kind ``MESSAGE``, whereas a ``PLAIN`` one was sent directly to an address. A
+broadcast starts a run for each of many people, and an event becomes a webhook for each of a
+customer's endpoints.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -24,7 +27,8 @@ from notify.core.workflows.runs import HistoryKind
 
 DEFAULT_RETENTION: Final = 7 * 86400.0
 CANCELLATIONS_KEPT: Final = 30 * 86400
-# Seconds for which erasure marks, and other logged data that stops sends, are kept.
+# Seconds for which Redis keeps the marks of erasures, and the other expiring data that stops sends
+# and is also copied to the archive.
 EXPIRING_SUBJECTS_KEPT: Final = 90 * 86400
 
 
@@ -119,8 +123,13 @@ def outlived(
     retentions: Retentions,
     history: Sequence[Mapping[str, Any]] = (),
 ) -> Iterator[Guard]:
-    """Yields each ``Guard`` that a notification needs and has outlived. Any one expires it."""
+    """Yields each ``Guard`` that a notification needs and has outlived. Any one expires it.
+
+    ``history`` has the entries that were recorded for the notification so far, oldest first.
+    """
     notification = envelope.notification
+    # Choose the time from which the age counts. ``first_queued`` is when this send of the id was
+    # queued. A notification that publishes others may have done so in an earlier send too.
     match kind := envelope.kind:
         case Kind.RUN:
             since = _run_began(envelope, retentions.person, history)
@@ -138,7 +147,8 @@ def outlived(
 
 def due_time(notification: Notification) -> datetime:
     """Returns when a notification was first due. Sending it again does not move that time."""
-    # ``via`` is set on a broadcast and on what it produces. ``origin`` is its parsed form.
+    # ``via`` is set on a broadcast and on what it produces. ``origin`` is its parsed form, which
+    # has the broadcast's due time.
     if notification.via:
         return notification.origin.due
     # A notification from a schedule has its planned time in this label.
@@ -159,12 +169,13 @@ def _run_began(
     The run's age counts from then, because it must not publish that message again.
     """
     run, began = envelope.notification, envelope.first_queued
-    # A run that was sent again, or that stems from a broadcast, may have had an earlier copy, which
-    # could publish messages from the due time on.
+    # A run that was sent again (its ``generation`` is above 1), or that stems from a broadcast, may
+    # have had an earlier copy, which could publish messages from the due time on.
     if envelope.generation > 1 or run.via:
         due = due_time(run)
-        # If the run was already too old when it was replayed (sent again after a failure), its age
-        # counts from the replay, which has made its own checks.
+        # Count from the due time, unless the run was already too old when it was replayed (sent
+        # again after a failure). Its age then counts from the replay, which has made its own
+        # checks.
         if (began - due).total_seconds() <= retention:
             began = min(began, due)
     # A run that is planned for a time in its person's zone first waits for that time, which its

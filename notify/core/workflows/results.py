@@ -7,6 +7,19 @@ steps. A run may also become an item of a digest, which then takes the steps for
 A failed message is no problem if a later step has succeeded, so the result depends on the run, its
 messages and its digest together. Status lookups and the process that writes the archive both
 collect these as ``RunFacts``, and call ``judge_run``, which does no I/O.
+
+The rules use these values from other modules:
+
+- ``State.SENT``: a provider has accepted the message, and no receipt has said whether it arrived.
+- ``State.UNKNOWN``: an attempt got no response, so the message may have arrived.
+- ``State.ROUTED``: a run or digest has finished its own work, or a run has joined a digest.
+- ``State.SKIPPED``: not sent, on purpose. Only with ``Reason.UNREACHABLE`` (no usable address) is
+  that a failure.
+- ``FAILED_STATES``: failed, unknown, and undelivered according to a receipt.
+- ``DELIBERATE_REASONS``: the notification was not wanted, as after an opt-out or an erasure.
+- ``INTENDED_REASONS``: it was cancelled, or its address is suppressed or its endpoint disabled.
+- ``Reason`` says why a notification has ended, and ``Cause`` why an event in a run's history has
+  happened, such as the skipping of a channel.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -37,6 +50,8 @@ NOT_CONFIRMED: Final = "not_confirmed"
 
 _UNFINISHED: Final = frozenset({State.SENDING, *PENDING_STATES})
 _WITHDRAWN: Final = (Reason.CANCELLED, Reason.ERASED)
+# The causes of history events which show that the person has read the notification in the in-app
+# inbox.
 _READ: Final = (Cause.READ, Cause.ITEMS_READ, Cause.ALL_READ)
 _EXCLUSIONS: Final[Mapping[str, str]] = {
     Cause.OPTED_OUT: Reason.OPTED_OUT,
@@ -52,6 +67,7 @@ class MemberStatus(NamedTuple):
     state: State | None
     reason: str | None = None
     code: str | None = None
+    """A detail of ``reason``. For a suppressed address, it tells whether that was an opt-out."""
     until: str | None = None
     """The state that a message's step waited for, such as "delivered"."""
 
@@ -161,6 +177,7 @@ def without_record(
     the run has a final ``stored`` result, because erasing a person deletes the records behind a
     result.
     """
+    # A history entry's ``code`` is the id of the message or digest that it is about.
     named = (read_time(each.get("at")) for each in history if each.get("code") == id)
     is_old = any(at and at < kept_since for at in named)
     return MemberStatus(
@@ -209,8 +226,10 @@ def _unreached(
     own: MemberStatus, messages: Sequence[MemberStatus], passed: Sequence[HistoryEvent]
 ) -> tuple[Result | None, str | None]:
     """Tells ``missed`` from ``not_wanted`` for a run of which certainly nothing has arrived."""
+    # The result depends on why something was skipped. Only the archive keeps that reason, so a
+    # status from elsewhere leaves the result open.
     if any(each.state is State.SKIPPED and not each.reason for each in (own, *messages)):
-        return None, None  # Only the archive keeps the reason.
+        return None, None
     # A message has failed, and was not stopped on purpose.
     if failed := [each for each in messages if not each.stopped_by]:
         last = failed[-1]
@@ -237,6 +256,8 @@ def _unreached(
 
 
 def _messages(run: RunFacts, *, always: bool) -> list[MemberStatus]:
+    """Returns the statuses of the run's ``always`` messages, or else of its steps' messages."""
+    # Each published message has an event, with its id as ``code``, and its step or ``ALWAYS``.
     steps = {each.code: each.step for each in run.history if each.kind == HistoryKind.MESSAGE}
     return [run.messages[id] for id, step in steps.items() if (step == ALWAYS) is always]
 
@@ -271,4 +292,5 @@ def _while_it_had(item_id: str, digest: RunFacts) -> RunFacts:
 
 
 def _lacks_a_message(run: RunFacts) -> bool:
+    """Whether a channel was skipped because its message could not be built."""
     return any(each.cause == Cause.INVALID for each in passed_channels(run.history))

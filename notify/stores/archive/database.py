@@ -77,6 +77,8 @@ _BUSY_SECONDS: Final = 10.0
 # A process keeps five connections open, and opens up to this many more under load. The API, the
 # console and its background replays all use one pool.
 _MAX_OVERFLOW: Final = 40
+# The names of two execution options, which tell the listeners for "begin" what a connection is for:
+# a write transaction, or one query that needs no transaction.
 _WRITES: Final = "notify_writes"
 _SINGLE: Final = "notify_single_statement"
 _DRIVER: Final = "postgresql+psycopg"
@@ -339,8 +341,8 @@ def disable_timeouts(connection: Connection) -> None:
     if connection.dialect.name == "postgresql":
         connection.exec_driver_sql(_NO_TIMEOUTS)
         driver: Any = connection.connection.driver_connection
-        # The connection is a ``WatchedConnection``; this stops it from giving up on a silent
-        # server.
+        # The connection is a ``WatchedConnection``, Notify's subclass of psycopg's, which gives up
+        # on a server that stays silent. ``is_patient`` makes it wait instead.
         driver.is_patient = True
 
 

@@ -34,6 +34,8 @@ _PROBES: Final[dict[str, Select[Any]]] = {
     "last letter": select(func.max(DEAD_LETTERS.c.seq)),
     "receipts": _ONE.select_from(RECEIPTS).order_by(RECEIPTS.c.id),
     "due receipts": _ONE.where(RECEIPTS.c.due).order_by(RECEIPTS.c.received_at),
+    # ``unmatched``: no record of its message was found. ``stray``: it has waited so long that its
+    # message counts as unknown.
     "unmatched receipt": (
         select(RECEIPTS.c.received_at)
         .where(RECEIPTS.c.unmatched, ~RECEIPTS.c.stray)

@@ -10,8 +10,19 @@ A cause with the scope "optional" spares urgent notifications and those of requi
 tenant (a customer on whose behalf an application sends) may have its own account at a provider, and
 an opt-out received through that account stops only that tenant's messages.
 
-Every change is a ``SuppressionEdit``, and goes through the change log (``changes``), from which the
-list can be restored.
+Every change is a ``SuppressionEdit``, and goes through the change log (the module ``changes``),
+from which the list can be restored if Redis loses data. During such a restore no cause can be
+lifted, because it may be among the lost data.
+
+Other terms:
+
+- A *receipt* is a provider's later report on a sent message, such as a bounce.
+- An *erasure* deletes a recipient's personal data on request. Its time is kept in Redis as a
+  *mark* (a small expiring key), which stops the notifications that were created before it.
+- The *forms* of a phone number are the ways in which some countries write the same number.
+- ``OPT_OUTS`` are the causes that the recipient has chosen: a STOP, a complaint, an unsubscribe,
+  and ``CauseKind.MARKETING``, which refuses only WhatsApp's marketing.
+- *Earlier STOPs* are those that release 0.7 or earlier has stored; see ``_EARLIER_STOPS``.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -217,7 +228,7 @@ class _Inherited(NamedTuple):
 
 
 # Release 0.7 and earlier sent WhatsApp messages through the channel sms, and did not store on which
-# of the two a STOP arrived. The STOPs that they have stored therefore also apply to WhatsApp.
+# of the two a STOP arrived. The SMS STOPs from those releases therefore also apply to WhatsApp.
 _EARLIER_STOPS: Final = {
     channel: _Inherited(other, lambda cause: cause.is_earlier_stop)
     for channel, other in stop_replies.EARLIER_STOPS_OF.items()
@@ -267,11 +278,13 @@ class SuppressionList:
         self._adopted: dict[str, ChannelSettings] = {}
         self._prefix = prefix
         self._endpoints = endpoints or EndpointSettings()
+        # These two begin the stored keys. KEY:CHANNEL is a sorted set of recipients' hashes, and
+        # KEY:CHANNEL:HASH has one recipient's fields.
         self._suppressions = f"{prefix}:b"
         self._streaks = f"{prefix}:f"
 
     def adopt(self, channels: Mapping[str, ChannelSettings]) -> None:
-        """Uses these channels' settings from now on, in a process that has reloaded only those."""
+        """Takes some channels' reloaded settings, which override those from the constructor."""
         self._adopted.update(channels)
 
     # Before a send.
@@ -341,6 +354,7 @@ class SuppressionList:
         other, name = inherited.channel, hash_recipient(channel, recipient)
 
         def parse(reply: Sequence[Any]) -> _T:
+            # The reply has the erasure's mark, this channel's entry, and the other channel's.
             fields, theirs = map(_as_fields, reply[1:])
             for cause in filter(inherited.counts, read_causes(other, theirs)):
                 fields = with_causes(channel, fields, entry_of(channel, cause, recipient, ""))
@@ -365,6 +379,7 @@ class SuppressionList:
         name = hash_recipient(channel, recipient)
 
         def parse(reply: Sequence[str]) -> RecipientStatus:
+            # The reply has the erasure's mark and then the entry's fields, unless both are missing.
             if not reply:
                 return _UNHINDERED
             found = self._read(channel, name, _as_fields(reply[1:]))
@@ -373,7 +388,9 @@ class SuppressionList:
         if inherited := self._inherited_by(notification):
             status = partial(self._status, notification)
             return self._with_inherited(channel, recipient, inherited, status)
-        # A callback that forwards a reply is stopped by the erasure of the number that replied.
+        # A webhook may forward a recipient's SMS reply to an application. It has that person's
+        # data, so read the erasure mark of the number that replied (``sender``), and not that of
+        # the URL.
         sender = InternalLabels(notification.labels).reply_from if channel == _WEBHOOK else None
         keys = f"{self._suppressions}:{channel}:{name}", mark_key(self._prefix, sender or name)
         return scripts.STANDING.command(keys, (), parse, read_only=True)
@@ -426,7 +443,9 @@ class SuppressionList:
         full check before the send (``status_command``) then decides.
         """
         channel = notification.channel
-        essential = notification.is_urgent  # Checked first, because classifying parses an email.
+        # A message is essential if a cause with the scope "optional" may spare it: it is urgent, of
+        # a required category, or goes to a phone and is known not to be marketing.
+        essential = notification.is_urgent  # First, because ``_class_of`` may parse an email.
         if not essential:
             own = self._class_of(notification)
             essential = own.required or (own.marketing is False and has_phone_numbers(channel))
@@ -463,6 +482,7 @@ class SuppressionList:
         # tenant's endpoint, whose notifications have the kind ``DELIVERY``.
         is_reported = settings.report_channel is not None or notification.kind is Kind.DELIVERY
         unreported = channel == _WEBHOOK and is_reported
+        # ``suppress`` says that this one failure is enough, as for an address that does not exist.
         if failure.suppress:
             comment = "".join(filter(str.isprintable, failure.detail))[:64]
             tenant = self._account_owner(notification, provider)
@@ -490,6 +510,7 @@ class SuppressionList:
         if not suppression.unreported or channel is None or recipient is None:
             return None
         day = f"{suppression.since:%Y-%m-%d}"
+        # A tenant's endpoint is addressed by the tenant's id and its own. Others are plain URLs.
         if ids := read_address(suppression.recipient):
             name = " ".join(ids)
             remedy = f"When it works again: notify endpoints set {name} --enable\n"
@@ -539,6 +560,7 @@ class SuppressionList:
             done, notes = f"{done}:unsubscribe", notes._replace(scope="optional")
         receiver = stop_replies.Receiver(receipt.provider, tenant or None)
         providers = self._providers(channel)
+        # The last of these marks is the most specific one for the provider.
         started = stop_replies.start_marks(self._prefix, name, receiver, providers)[-1]
         if receipt.refuses_marketing:
             done, notes = f"{done}:marketing", notes._replace(reason=NO_MARKETING, scope="optional")
@@ -572,6 +594,8 @@ class SuppressionList:
             decide = partial(stop_replies.carry_out, replace(reply, sender=form), providers)
             requests.append(EditRequest(channel, name, decide, marks))
         changed = True in self.editor.run_many(requests)
+        # A START that is not limited to marketing or to one tenant also frees this channel from the
+        # STOPs that it inherits.
         if not (reply.stop or reply.marketing) and reply.tenant is None:
             changed |= self.end_earlier_stops(reply.channel, forms, "recipient (START)", reply.at)
         return changed
@@ -581,8 +605,8 @@ class SuppressionList:
     ) -> bool:
         """Stops applying another channel's STOPs to this channel, for these forms of a number.
 
-        The STOPs stay in force for their own channel; see ``stop_replies.EARLIER_STOPS_OF``.
-        Returns whether there were any.
+        The STOPs stay in force for their own channel; see ``_EARLIER_STOPS``. ``by`` is the
+        change's author. Returns whether there were any.
         """
         if (other := stop_replies.EARLIER_STOPS_OF.get(channel)) is None:
             return False
@@ -641,7 +665,7 @@ class SuppressionList:
         """Lifts every cause from each form of a recipient's address, and forgets its failures.
 
         Returns False if there was no cause. Operators and applications use
-        ``operations.suppressions`` instead, which spares opt-outs.
+        the module ``operations.suppressions`` instead, which spares opt-outs.
         """
         forms = all_forms(channel, recipient)
         keys = [hash_recipient(channel, each) for each in forms]
@@ -755,6 +779,7 @@ class SuppressionList:
         cause = new_cause(edit.channel, since=edit.now, opted_out_at=at, **notes._asdict())
         if cause.kind not in OPT_OUTS:  # Only an opt-out is limited to one tenant.
             cause = replace(cause, tenant="")
+        # A STOP gets its purpose and scope from the settings of the provider that received it.
         return stop_replies.as_received(cause, self._providers(edit.channel))
 
     def _read(
@@ -774,6 +799,7 @@ class SuppressionList:
             since=instant(values["since"]),
             unreported="unreported" in values,
             scope=causes[0].scope if self._honors_scope(channel) else "all",
+            # The stored field ``locked`` is the time of the latest STOP or complaint.
             opted_out_at=instant(values["locked"]) if "locked" in values else None,
             causes=tuple(causes),
             has_scopes=self._honors_scope(channel),

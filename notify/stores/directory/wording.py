@@ -2,7 +2,7 @@
 
 A tenant is a customer on whose behalf an application sends. ``PREFIX:wording:TENANT`` is a Redis
 hash from a template's name to JSON, which has the tenant's texts by language and then by name. It
-is written through the change log (``changes``), so that it can be restored from SQL.
+is written through the change log (the module ``changes``), and can be restored from SQL.
 
 The wording is kept apart from the tenant's own hash, because that hash is read whole for every
 message of the tenant.
@@ -20,7 +20,8 @@ from notify.stores.redis.commands import Command, Script
 from notify.stores.redis.connection import Replication, SharedRedis
 
 # Replaces one language's texts for a template. Returns "ok", "no tenant", or "restoring" while
-# Redis waits for lost data to be restored.
+# Redis waits for lost data to be restored. The field ``lost`` shows that wait; its hash has the
+# log's key without ":log".
 # KEYS: the change log, the tenant, and its wording.
 # ARGV: the change's author, the template, the language, and the texts as JSON, or "" to delete
 # them.

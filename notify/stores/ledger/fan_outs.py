@@ -29,7 +29,8 @@ _KEY_LENGTH: Final = 32
 _RECENT_MEMBERS: Final = 750
 
 # Stores the progress, and appends the new members' keys to ``recent``. It also resets the count of
-# workers that died on this broadcast, because a broadcast that advances is not a poison message.
+# workers that died on this broadcast. Too many deaths end a message as the suspected cause, which
+# must not happen to a broadcast that advances.
 # KEYS: the progress and the broadcast's record in the ledger.
 # ARGV: the JSON, the seconds to keep it, and the new members' keys.
 _ADVANCE: Final = Script(f"""

@@ -50,9 +50,12 @@ class Ledger(
     round trip. On a cluster, the commands for the main Redis follow in a second round trip.
 
     ``replicas`` is the number of replicas that must acknowledge a claim or an outcome; None means
-    one, if the server has any. ``durability`` and ``assume_noeviction`` are the settings of those
-    names. About ``max_backlog`` results at most wait in Redis to be copied to the SQL archive; with
-    0, no results are written for the archive.
+    one, if the server has any. About ``max_backlog`` results at most wait in Redis to be copied to
+    the SQL archive; with 0, no results are written for the archive.
+
+    Two settings say what ``check`` demands of the servers. If ``durability`` is "disk", they must
+    write their data to a file. ``assume_noeviction`` accepts a server whose eviction policy is
+    unknown.
     """
 
     def __init__(
@@ -86,21 +89,25 @@ class Ledger(
     def mark(self) -> None:
         """Creates each partition's marker, the hash that reveals lost keys. Safe to repeat.
 
-        A message that is older than the marker may have lost its record. So this is called when
-        RabbitMQ's queues are declared, because no notification can be older than the queues.
+        The marker has the time since which the partition has lost nothing, and a message from
+        before that time may have lost its record. This is called before RabbitMQ's queues are
+        declared, so that at a new site the marker is older than every message.
         """
         # A single Redis is one partition, and a cluster has several. With a cluster, the main Redis
-        # has a marker too, which this check creates.
+        # has a marker too, which ``_check_home`` creates.
         if self.partitions.cluster:
             self._redis.execute(self._check_home())
         errors = []
         for each in self.partitions.all:
+            # The marker counts writes (*steps*), and ``steps_seen`` is the highest count that this
+            # process has seen. If the marker's count is lower, Redis has lost data.
             keys = each.key(""), each.marker
             try:
                 each.remember_steps(
                     self.partitions.run(each, scripts.MARK, keys, [each.steps_seen])
                 )
-            except ShardUnavailable as error:  # Its first claim creates its marker.
+            except ShardUnavailable as error:
+                # A partition that is down now gets its marker with its first claim.
                 errors.append(error)
         if len(errors) == len(self.partitions.all):
             raise errors[0]

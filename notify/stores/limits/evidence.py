@@ -2,8 +2,8 @@
 
 A failure is a failed attempt to send, or a provider's later report (a *receipt*) that a message was
 undelivered. Failures that no success has followed add up to a *streak*, which marks the provider as
-failing; see ``streaks``. The kind of a failure decides how many are needed: three outages are
-enough, but it takes twenty refused recipients.
+failing; see the module ``streaks``. The kind of a failure decides how many are needed: three
+outages are enough, but it takes twenty refused recipients.
 
 A provider's configuration lists known error codes and their meanings. Such lists are never
 complete, so a listed code only changes how many failures are needed. Only a few failures do not
@@ -61,7 +61,11 @@ NEEDED: Final = dict.fromkeys(FailureKind, 3) | {
     FailureKind.MISSING: 20,
     FailureKind.RECIPIENT: 20,
 }
-"""How many distinct failures of each kind make a streak. ``Results.fail`` defines "distinct"."""
+"""How many distinct failures of each kind make a streak.
+
+Failures of one notification count once. So do those of one recipient, if the destination may be the
+cause.
+"""
 RECEIPT_WITHIN: Final = 60.0
 """The seconds after which a message's final receipt counts as missing."""
 PATIENCE: Final = {

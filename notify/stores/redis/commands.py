@@ -1,7 +1,7 @@
 """Redis commands and Lua scripts as objects, and the merging of similar calls into one command.
 
-The stores build a ``Command`` for each call. ``connection.SharedRedis`` collects the commands of
-concurrent callers, and uses a ``Trip`` to send them in one round trip.
+The stores build a ``Command`` for each call. ``SharedRedis``, in the module ``connection``,
+collects the commands of concurrent callers, and uses a ``Trip`` to send them in one round trip.
 
 Redis spends most of a short script's time on starting it, and on work that every call repeats, such
 as reading the clock. So calls that are in the same round trip and have an equal ``Group`` are
@@ -201,7 +201,8 @@ class OnKey(NamedTuple):
 class Once(NamedTuple):
     """The group for identical commands: the command is sent once, and all callers get its reply.
 
-    Like all groups, it merges only commands that have the same position in their callers' lists.
+    Each caller submits a list of commands, whose order must be kept. So, like all groups, this one
+    merges only commands that have the same position in those lists.
     """
 
     args: tuple[Any, ...]
@@ -225,6 +226,8 @@ class Trip:
         self._count = len(callers)
         # For each command to send: the commands merged into it, and the indexes of their callers.
         self._parts: list[tuple[list[Command[Any]], list[int]]] = []
+        # Take every caller's first command, then every caller's second, and so on. Within each
+        # position, ``joining`` has the part that a group's next command can join.
         for position in range(max(map(len, callers), default=0)):
             joining: dict[Group | None, tuple[list[Command[Any]], list[int]]] = {}
             for number, commands in enumerate(callers):

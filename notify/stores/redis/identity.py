@@ -2,7 +2,7 @@
 
 That happens after a restart, a failover or a change in DNS. If old connections stayed with the
 former server, workers would record their sends in two places, and could send a notification twice.
-So each new connection reports the server's ``run_id`` here, and the connections in
+So each new connection reports the server's ``run_id`` here, and the connections in the module
 ``redis_internals`` reconnect if they were opened before the last change.
 """
 
@@ -32,6 +32,7 @@ class ServerIdentity:
     def __init__(self, address: str) -> None:
         self.changed_at = -math.inf
         self._address = address
+        # The ``run_id`` and replication id of the primary that answered last, and the time of that.
         self._last: tuple[str, str | None, float] | None = None
 
     def remember(self, info: Mapping[str, str]) -> None:

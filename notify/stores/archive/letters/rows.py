@@ -72,6 +72,7 @@ class ArchivedLetter:
 
     @property
     def ending(self) -> Ending:
+        """The letter's fields from which the notification's status is derived."""
         letter = self.letter
         return Ending(
             generation=letter.generation,
@@ -87,6 +88,7 @@ def to_rows(
     """Returns the rows for these letters. Texts are cleaned, so no content makes this raise.
 
     Letters with the same identity are duplicates, and give only one row, from the first of them.
+    ``identities`` has each letter's identity, if the caller has computed them already.
     """
     rows: dict[str, dict[str, Any]] = {}
     for key, letter in zip(identities or map(identity, letters), letters, strict=True):
@@ -116,6 +118,7 @@ def _to_row(letter: DeadLetter) -> dict[str, Any]:
         **{name: indexed(getattr(letter, name)) for name in _INDEXED},
         **{name: _to_json(getattr(letter, name)) for name in _JSON},
         **{name: micros(getattr(letter, name)) for name in _TIMES},
+        # The column's name means a hash here, and not a summary of several notifications.
         "digest": clean(letter.content_hash),
         "count": 1,
         "state": OPEN,
@@ -146,8 +149,8 @@ def from_row(row: Mapping[str, Any]) -> ArchivedLetter:
 def _batch_of(letter: DeadLetter) -> str | None:
     """Returns the batch from an id like ``file-2f1c:17``, or else from the label ``batch``.
 
-    A ready-made MIME email to several recipients gives the further recipients ids of that form too,
-    but those belong to no batch.
+    A ready-made MIME email to several recipients gives the further recipients ids of that form too:
+    the first recipient's id (``first_id``) and a number. Those ids name no batch.
     """
     row = _ROW.fullmatch(letter.id or "")
     if row and not is_numbered_after(row[0], InternalLabels(letter.labels).first_id):

@@ -160,8 +160,8 @@ ADDITIONS: Final = (
         kind="column",
         name="result",
         statement="ALTER TABLE notifications ADD COLUMN result TEXT",
-        # Sets the cursors of ``records.results``, so that the existing records get their results
-        # without causing callbacks.
+        # Sets the cursors of the module ``records.results``, so that the existing records get their
+        # results without causing callbacks.
         then=(
             "DELETE FROM meta WHERE name IN ('results_followed', 'results_unfilled')",
             *(
@@ -263,8 +263,9 @@ ADDITIONS: Final = (
         kind="column",
         name="segments",
         statement="ALTER TABLE notifications ADD COLUMN segments INTEGER",
-        # Makes ``records.usage`` count the existing records from the start. Older records may have
-        # been purged uncounted, so it must also check whether its totals are incomplete.
+        # Makes the module ``records.usage`` count the existing records from the start. Older
+        # records may have been purged uncounted, so that module must also check whether its totals
+        # are incomplete.
         then=(
             "DELETE FROM usage_unsent",
             "DELETE FROM meta WHERE name IN ('usage_followed', 'usage_checked')",

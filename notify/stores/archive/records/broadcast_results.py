@@ -28,7 +28,8 @@ _RECORDS: Final = NOTIFICATIONS.c
 
 def count_results(archive: Database, id: str) -> Counter[Result]:
     """Counts the broadcast's runs by result. Runs without a stored result are left out."""
-    # SQLite counts five ranges in half the time that it takes to group one.
+    # Count each result as its own range of the index. SQLite does that in half the time of one
+    # GROUP BY.
     counts = (select(func.count()).where(_has(id, each)).scalar_subquery() for each in Result)
     with archive.reading() as connection:
         return +Counter(dict(zip(Result, connection.execute(select(*counts)).one(), strict=True)))
@@ -55,6 +56,7 @@ def count_deferred(archive: Database, id: str, *, after: int, before: datetime) 
         _RECORDS.seq > after,
         _RECORDS.state + "" == str(State.WAITING),
         func.coalesce(_RECORDS.created_at, 0) < micros(before),
+        # ``attempts`` is the run's history as JSON, with such an entry for each published message.
         ~_RECORDS.attempts.contains(f'"{HistoryKind.MESSAGE}"'),
     )
     with archive.reading() as connection:

@@ -12,6 +12,16 @@ letter with the reason ``conflict``.
 
 Every query starts from one range of an index, and reaches the rest by key, so its cost grows with
 the family and not with the archive. Functions raise ``StoreUnavailable``.
+
+The queries use these values from other modules:
+
+- ``BROADCAST_LABEL``: the name of the family's label, also in the family of an event.
+- ``RUN_LABEL``: the label in which a message names the run or digest that has sent it.
+- ``generation``: which send of an id a record or letter is about. A replay begins a new one.
+- ``DEAD_STATES``: cancelled, failed and unknown, the states that can have a dead letter.
+- ``FAILED_STATES``: failed, unknown, and undelivered according to the provider.
+- ``INTENDED_REASONS``: cancelled, a suppressed address or a disabled endpoint.
+- ``OPEN`` and ``REPLAYED``: nobody has dealt with a dead letter yet, or it was sent again.
 """
 
 from collections import Counter
@@ -70,7 +80,7 @@ _RECORDS: Final = NOTIFICATIONS.c
 _INDEX: Final = NOTIFICATION_LABELS.c
 _LETTERS: Final = DEAD_LETTERS.c
 # These columns are wrapped in expressions, so that the planner cannot use an index on them, which
-# would span all families.
+# would span all families. Every ``+ ""`` and ``+ 0`` in this module hides a column in that way.
 _LATEST: Final = func.coalesce(_RECORDS.latest, false())
 _STATE: Final = _RECORDS.state + ""
 _IS_CONFLICT: Final = _LETTERS.reason + "" == str(Reason.CONFLICT)
@@ -151,6 +161,8 @@ def _count_labelled(connection: Connection, id: str) -> StateCounts:
     counts = +StateCounts({(channel, state): number for channel, state, number in rows})
     # Move the failures that were replayed, and have no newer record yet, to the state None.
     if _may_have_letter(connection, id, "state", REPLAYED):
+        # Go from the family's replayed letters to each id's latest record, and count the record if
+        # it is still that of the failed send.
         replayed = select(_RECORDS.channel, _RECORDS.state, func.count(_RECORDS.seq.distinct()))
         replayed = replayed.select_from(LABELS).join(
             DEAD_LETTERS, _LETTERS.seq == LABELS.c.dead_seq
@@ -234,7 +246,8 @@ def open_failures(
     )
     own, *_ = sources = _in_states(id, states)
     if cancelled_at:
-        # A replay begins a new generation (one send of an id), whose record has a new time.
+        # Keep only the descendants outside digests. A replay's record has a generation above 1, and
+        # the replay's time as ``created_at``.
         sources = [own.where(_INDEX.created_at >= micros(cancelled_at), _RECORDS.generation > 1)]
     return _first_records(archive, [each.where(*is_open) for each in sources], limit)
 
@@ -295,6 +308,7 @@ def open_concerns(
 
 
 def _may_descend(record: NotificationRecord, id: str) -> bool:
+    """Whether a record has the family's label, or is from a digest, which serves many families."""
     labels = InternalLabels(record.labels)
     return labels.origin == id or labels.of_digest
 
@@ -382,6 +396,7 @@ def _letter_state() -> ColumnElement[str]:
 
 def _conflicts(id: str, *columns: Any) -> Select[Any]:
     """Selects these columns from the dead letters of the descendants whose ids were taken."""
+    # Start from the labels of dead letters: once the family's, and once those of its digests.
     links = _links(id)
     own = select(*columns).select_from(LABELS)
     own = own.where(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id))

@@ -9,9 +9,9 @@ not matter which release or process has written a record. Storing a new result i
 too, so that clients who poll with ``changed_after`` see it. A second cursor fills in, newest first,
 the results of runs that release 0.5 or earlier has stored; those get no new number.
 
-Runs are judged without holding the records' lock. Whatever is written meanwhile has a later number,
-and is judged in the next round. ``keep_sent`` is the records' retention in seconds. Functions raise
-``StoreUnavailable``.
+Runs are judged without the lock that keeps other writers of records out. Whatever is written
+meanwhile has a later number, and is judged in the next round. ``keep_sent`` is the records'
+retention in seconds. Functions raise ``StoreUnavailable``.
 """
 
 import json
@@ -36,8 +36,9 @@ from notify.stores.archive.records.run_facts import CHANGED_IN_RUNS, FamilyRecor
 from notify.stores.archive.records.writing import lock_records
 from notify.stores.archive.schema import META, NOTIFICATIONS
 
-# The rows of the table ``meta`` with the two cursors. The changes above ``_UNFILLED``, and up to
-# ``_FOLLOWED``, have been judged.
+# The rows of the table ``meta`` with the two cursors. ``_FOLLOWED`` moves up through new changes,
+# and ``_UNFILLED`` down through old ones, so the changes between them have been judged. The row
+# ``LAST_RECORD`` has the number of the newest change.
 _FOLLOWED: Final = "results_followed"
 _UNFILLED: Final = "results_unfilled"
 _PAGE: Final = 5000
@@ -45,11 +46,13 @@ _PREVIEWED: Final = 200
 # A record's ``seq`` is its row number, and ``change`` the number of its latest change. An id that
 # is sent again gets another record, and ``latest`` marks the newest.
 _RECORDS: Final = NOTIFICATIONS.c
+# Sets a cursor, but only if it still has the value ``old``.
 _MOVE: Final = update(META).where(
     META.c.name == bindparam("cursor"), META.c.value == bindparam("old")
 )
-# This counts instead of using EXISTS, for which PostgreSQL may expect an early match and choose to
-# scan the whole table.
+# The number of changes from ``first`` to ``last`` that concern runs; any other change is *plain*.
+# The query counts instead of using EXISTS, for which PostgreSQL may expect an early match and
+# choose to scan the whole table.
 _COUNT_IN_RUNS: Final = CHANGED_IN_RUNS.with_only_columns(func.count()).scalar_subquery()
 _MOVE_IF_PLAIN: Final = _MOVE.where(_COUNT_IN_RUNS == 0)
 
@@ -80,7 +83,8 @@ def update_results(archive: Database, keep_sent: float) -> bool:
 def skip_plain_changes(connection: Connection, after: int, last: int) -> None:
     """Moves the cursor from ``after`` to ``last`` if none of those changes concerns a run.
 
-    It does nothing unless the cursor is at ``after``. This can save the job a transaction.
+    It does nothing unless the cursor is at ``after``. A writer of records calls this, which can
+    save the job a transaction of its own.
     """
     cursor = {"cursor": _FOLLOWED, "old": after, "value": last}
     connection.execute(_MOVE_IF_PLAIN, cursor | {"first": after + 1, "last": last})
@@ -145,6 +149,7 @@ def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -
         if not after and _FOLLOWED not in _read_cursors(connection):
             connection.execute(insert(META).values(name=_FOLLOWED, value=0))
         if _move(connection, _FOLLOWED, after, last):
+            # Store the results, and queue the webhooks that tell applications of the new ones.
             changed = _store(connection, judged, is_backfill=False)
             insert_result_callbacks(connection, changed, archive.subscriptions)
     return last < counter
@@ -204,6 +209,7 @@ def _store(
     rows = connection.execute(query.where(among(connection, _RECORDS.seq, differing))).all()
     for seq, change, latest, result in rows:
         run, new = differing[seq]
+        # The backfill never overwrites a result. A first result of ``PENDING`` is no news.
         if latest and change == run.change and not (is_backfill and result):
             is_news = not is_backfill and new.result not in (None, result or Result.PENDING)
             (news if is_news else silent).append(_columns(run, new))
@@ -221,6 +227,7 @@ def _columns(run: FamilyRecord, judgment: Judgment) -> dict[str, Any]:
         "result": result and str(result),
         "result_cause": cause,
         "result_concerns": json.dumps([*map(clean, concerns)]) if concerns else None,
+        # A run's ``parent`` is the broadcast that started it, whose id is stored as a hash.
         "result_broadcast": label_key(BROADCAST_LABEL, run.parent) if run.parent else None,
     }
 

@@ -3,6 +3,10 @@
 A record says what became of one notification. Most records come from the workers, but that of a
 notification which was given up is derived here from its dead letter. These conversions run for
 every notification, so they are written for speed.
+
+The states come in three groups. ``SENT_STATES``: a provider has accepted the notification.
+``DEAD_STATES``: it was cancelled, has failed, or has an unknown outcome. ``CLOSED_STATES``: it was
+skipped, or has handed its work on to other notifications, as a workflow does to its messages.
 """
 
 import json
@@ -43,6 +47,8 @@ from notify.stores.archive.schema import META, NOTIFICATIONS
 # one: an email can bounce after it was delivered, and the failure of a duplicate does not undo a
 # successful send.
 STATES: Final = (State.WAITING, *DEAD_STATES, *CLOSED_STATES, *SENT_STATES)
+# Groups of columns: ``_TEXTS`` are cleaned before they are written, ``_PLAIN`` are read unchanged,
+# and ``_ENCODED`` must be converted when they are read.
 _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
     *("provider", "provider_id", "reason", "code", "trace", "route", "country"),
@@ -59,6 +65,7 @@ _CLICKED_AT: Final = NOTIFICATIONS.c.keys().index("clicked_at")
 _IS_SECOND_TRY: Final = NOTIFICATIONS.c.keys().index("is_second_try")
 # Reads the three columns that are not part of a record; ``record_row`` explains them.
 get_bookkeeping: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, ("seq", "change", "latest")))
+# The fields that ``outcome_row`` writes. ``_get_rest`` reads a record's other compared fields.
 _OUTCOME: Final = ("state", "changed_at", "reason", "code")
 _get_rest: Final = attrgetter(
     *(
@@ -166,16 +173,17 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
         attempts=() if attempts == "[]" else tuple(json.loads(attempts)),
         copies=decode_copies(json.loads(copies)) if copies else (),
     )
+    # Correct what an old release has stored, by deriving the state again from the attempts.
     if record.state is State.UNKNOWN and _was_interrupted(record):
         return replace(record, state=dead_state(record_ending(record)))
     return record
 
 
 def _was_interrupted(record: NotificationRecord) -> bool:
-    """Whether the record's state ``unknown`` may really mean that a worker died while routing it.
+    """Whether the record's state ``unknown`` may really mean that a worker died on a parent.
 
-    A workflow run or another parent notification calls no provider. Nevertheless, release 0.6 and
-    earlier stored its interruption like a send that got no response.
+    A parent, such as a workflow run, only publishes other notifications, and calls no provider.
+    Nevertheless, release 0.6 and earlier stored its interruption like a send that got no response.
     """
     # The reason "poison" means that workers have died on the notification repeatedly.
     is_poison = record.reason == Reason.POISON and record.kind in PARENT_KINDS

@@ -40,9 +40,10 @@ class CallbackRelay:
 
     Each method takes the currently configured callbacks by name, since a reload can change them.
     A callback about a bulk notification is *moved*: it goes to the low-priority bulk queue.
-    ``before_moving`` is called before a batch with such a callback is published, to note that for a
-    later recovery. ``add_labels`` adds labels to a webhook that reports the end of a sequence (a
-    series of timed notifications, such as reminders).
+    ``before_moving`` is called before a batch with such a callback is published. It records that
+    the bulk queue may hold messages of normal priority, which a recovery from a lost queue needs to
+    know. ``add_labels`` adds labels to a webhook that reports the end of a sequence (a series of
+    timed notifications, such as reminders).
     """
 
     def __init__(

@@ -49,6 +49,8 @@ def carry_out_reply(
         raise StoreUnavailable(f"a reply waits for Redis: {error}") from error
     fields = event(provider=reply.provider, recipient=mask(reply.sender), keyword=reply.keyword)
     log.info("reply applied", extra=fields)
+    # Report a STOP only if the number is now suppressed for the reply's tenant. A ``marketing``
+    # reply opts out of marketing messages only.
     suppressed = found and found.for_tenant(reply.tenant)
     if reply.stop and suppressed and (record := answered_sms(reply, records)):
         reason: OptOutReason = "unsubscribe" if reply.marketing else "stop"
@@ -57,6 +59,9 @@ def carry_out_reply(
 
 def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> NotificationRecord | None:
     """Returns the last SMS of the reply's conversation that was sent before the reply.
+
+    The conversation is the messages that went through the channel and provider at which the reply
+    arrived. If it came to a tenant's own account, only that tenant's messages count.
 
     The time of sending decides, because a reminder may have been created weeks earlier.
     """

@@ -92,7 +92,8 @@ def restore_jobs(
         else:
             log.warning("the archive has changed; merging it with Redis", extra=recurring())
         restore(stores, on_alive)
-        # Poll at once, because sending resumes only when the job ``changes`` has seen the hold end.
+        # Poll at once to wake the job ``changes``, which restores people and their preferences.
+        # Sending resumes only when that job has seen the hold end.
         poller.poll_now()
         log.warning("results and schedules are restored", extra=event())
 

@@ -40,8 +40,8 @@ FIRST_DELAY: Final = 30.0
 _INTERVAL: Final = 3600.0
 _ROUND: Final = 30.0
 # After each transaction a purge pauses for this share of the time that the transaction took, which
-# includes its wait for other writers. That lets another writer in, and is short enough for the
-# purge to come next again.
+# includes its wait for other writers. The pause lets one other writer in, and is short enough for
+# the purge to get the turn after that.
 _PAUSE_SHARE: Final = 0.25
 _LONGEST_PAUSE: Final = 0.25
 
@@ -99,7 +99,8 @@ def purge(
     if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
         log.info("purged", extra=event(inbox_items=items))
     # The archive also has copies of Redis's temporary data, for a restore. Delete the expired
-    # entries, such as old cancellations, and those of scheduled notifications that were removed.
+    # copies, such as old cancellations, and the summaries of scheduled notifications that have been
+    # removed.
     if subjects := purge_expired_subjects(store, now, stop) + purge_stopped_send_ats(store, stop):
         log.info("purged", extra=event(facts=subjects))
     for name, keep, purge_before in (

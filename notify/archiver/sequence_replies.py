@@ -46,7 +46,7 @@ _SEARCHED: Final = 1000
 
 
 def answer_sequences(replies: Sequence[ReplyText], stores: Stores, end: EndSequence) -> None:
-    """Ends the sequences that these replies answer. Use it for replies that are not forwarded.
+    """Ends the sequences that these replies answer, for replies that no application gets.
 
     Raises ``StoreUnavailable``, so that the replies stay queued. A reply from a number that was
     never sent a step is handled even while Redis is down.
@@ -76,15 +76,15 @@ def answer_sequence(reply: ReplyText, stores: Stores, end: EndSequence) -> None:
         return
     is_marked = cache(lambda name: is_marked_secret(stores.settings.templates, name))
 
-    # A reply without a sequence's code answers the latest message to its number. Secret messages,
-    # such as login codes, are skipped in the search for that message.
+    # A reply can name its sequence by quoting a code. Otherwise it answers the latest message to
+    # its number. Secret messages, such as login codes, are skipped in the search for that message.
     def is_secret(record: NotificationRecord) -> bool:
         return record.priority == "urgent" or is_marked(record.template)
 
     if len(plans := _read_plans(ids, stores)) < len(ids):
         # A plan may be missing because Redis has lost data. One sign of such a loss is that Redis
-        # lacks erasures (of people's data) that the archive has. This then raises, so that the
-        # reply waits for the restore.
+        # lacks erasures (of people's data) that the archive has. In that case the next call
+        # raises, so that the reply waits until Redis has been restored.
         require_all_erasures(stores)
         plans = _read_plans(ids, stores)
     answered = answered_step(reply, messages, plans, is_secret=is_secret, is_complete=is_complete)

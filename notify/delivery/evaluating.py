@@ -2,9 +2,16 @@
 
 Some queued notifications, called parents, go to no provider. A run (one workflow sent to one
 person) publishes messages, a broadcast publishes runs, and a tenant's event publishes a webhook for
-each endpoint. Handling a parent is called evaluating it. ``runs`` and ``events`` do that. This
-class has what they share: scheduling a parent's next evaluation, recording its end, and
+each endpoint. Handling a parent is called evaluating it. The modules ``runs`` and ``events`` do
+that. This class has what they share: scheduling a parent's next evaluation, recording its end, and
 republishing children that RabbitMQ has lost when the application submits the parent again.
+
+- ``self.ledger`` is the state of all notifications in Redis. It keeps an ended notification for
+  ``terms.retention`` seconds.
+- ``until_durable`` repeats a call to Redis during an outage, and returns the call's result.
+- ``postpone`` puts a message into a delay queue unchanged, which does not count as an attempt.
+- ``Handled`` says what became of a message.
+- A parent ends as ``Routed`` if it has done its work, or as ``Skipped`` if it is to send nothing.
 """
 
 from abc import abstractmethod
@@ -52,7 +59,8 @@ class EvaluatingPipeline(BasePipeline):
 
         If Redis knows of no loss among them, this costs one read.
         """
-        # After the retention, Redis may have forgotten which children were sent.
+        # If the parent is older than the retention, Redis may have forgotten which children were
+        # sent, and a copy could be a duplicate.
         if (self.now() - repeat.first_queued).total_seconds() > self.terms.retention:
             return
         # ``notify recover`` marks a parent as incomplete if it finds that a descendant was lost.
@@ -75,6 +83,7 @@ class EvaluatingPipeline(BasePipeline):
         """
         try:
             copies, now = self.lost_children(repeat), self.now()
+            # Record the time of this repeat, so that ``notify recover`` notices a second loss.
             self.ledger.mark_repeated(each.record.id for each in copies if each.record.is_lost)
         except ShardUnavailable:
             return False
@@ -100,11 +109,12 @@ class EvaluatingPipeline(BasePipeline):
     def next_step(
         self, envelope: Envelope, outcome: Continuing | Waiting | PermanentFailure
     ) -> NextStep:
-        """Returns what follows an evaluation: a dead letter, or a delay that uses up no retry."""
+        """Returns what follows an evaluation: giving up, or a delay that uses up no retry."""
         if isinstance(outcome, PermanentFailure):
             return NextStep(do="dead", reason=outcome.reason, detail=outcome.detail)
         # ``Continuing`` means that more pages of children follow, at once or ``slowly``. Otherwise
-        # the parent is a run that waits for a time or for the outcomes of its messages.
+        # the parent is a run that waits ``until`` a time. If it also waits for the outcomes of its
+        # messages, it looks at them again within ``check_after`` seconds.
         if isinstance(outcome, Continuing):
             delay = self.retry_delays[0] if outcome.slowly else 0
         else:
@@ -127,8 +137,9 @@ class EvaluatingPipeline(BasePipeline):
 
         ``messages`` are the ids of its children.
 
-        ``has_fallback`` says that a run has fallen back from a step that did not reach its person.
-        Redis then goes on recording the receipts and reads of the run's messages.
+        ``has_fallback`` says that a run has gone on to a later step because an earlier one did not
+        reach its person. Redis then goes on recording whether the run's messages are delivered or
+        read.
         """
         id = envelope.notification.id
         state = State.SKIPPED if isinstance(outcome, Skipped) else State.ROUTED

@@ -28,16 +28,17 @@ def deliver_heartbeat(
     as a real notification would.
 
     ``pipeline`` has the queue's providers and its ledger (the state of notifications in Redis).
-    ``redelivered`` says that RabbitMQ has handed the message out before. ``on_trial`` says that it
-    was taken from a paused queue to test the providers, and it then reserves none.
+    ``redelivered`` says that RabbitMQ has handed the message out before. ``on_trial`` says that the
+    queue is paused, and that the message was taken to test whether sending works again. The
+    heartbeat then reserves no provider.
     """
     notification, providers = envelope.notification, pipeline.providers
     if notification.expired(pipeline.now()):
         return Handled.EXPIRED
     statuses = providers.health.statuses(urgent=notification.priority == "urgent")
     availabilities = {each.availability for each in statuses}
-    # A half-open circuit breaker counts as healthy, because it only waits for a real notification
-    # to test the provider, and a quiet site may have none.
+    # A half-open circuit breaker (``ON_TRIAL``) counts as healthy, because it only waits for a real
+    # notification to test the provider, and a quiet site may have none.
     if availabilities.isdisjoint({Availability.USABLE, Availability.ON_TRIAL}):
         return Handled.DROPPED
     is_usable = Availability.USABLE in availabilities and not on_trial

@@ -64,14 +64,17 @@ def choose_accounts(
     known = {each.name for each in providers if each.has_accounts}
     live = [each for each in counting if not each.deleted_at]
     usable = [each for each in live if each.provider in known]
+    # ``pinned`` is the provider to which the message is restricted, if any.
     pinned = envelope.provider
     if usable and not pinned:
         return usable
     queued_at = micros(envelope.first_queued)
+    # The pin matters here only if the tenant has or had an account, or if the pinned provider is
+    # configured for tenants' accounts.
     if pinned and (live or pinned in known or pinned in accounts):
         same = [each for each in usable if each.provider == pinned]
-        # A message is pinned (restricted) to a provider for one of two reasons. Before any attempt,
-        # an operator has chosen the provider when sending a failed message again.
+        # A message is pinned to a provider for one of two reasons. Before any attempt, an
+        # operator has chosen the provider when sending a failed message again.
         if not envelope.was_attempted:
             return same or _unsupported(f"its tenant does not send through {pinned}")
         # Otherwise an earlier attempt may have been sent, and only the same, unchanged account

@@ -42,9 +42,9 @@ def build_event(request: SendRequest, values: Mapping[str, Any]) -> Notification
         if getattr(request, name) is not None:
             raise InvalidNotification(name, "cannot be used in an event")
     check_event(request.data)
-    # The id and the labels have lower limits than usual, because each delivery to an endpoint
-    # extends them. The limits are shared with broadcasts and workflow runs, which also produce
-    # further notifications.
+    # The id and the labels have lower limits than usual, because each delivery to an endpoint is a
+    # notification with a longer id and more labels. The limits are shared with broadcasts and
+    # workflow runs, which also produce further notifications.
     if len(request.id) > MAX_BROADCAST_ID:
         raise InvalidNotification("id", f"must be at most {MAX_BROADCAST_ID} characters")
     if not isinstance(request.labels, Mapping) or len(request.labels) > MAX_RUN_LABELS:

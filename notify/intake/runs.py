@@ -2,8 +2,8 @@
 
 A workflow is a template with a ``workflow.toml``, which says on which channels to reach the person.
 A run is not rendered when it is accepted. It carries the template's variables, and a worker later
-renders a message for each channel, in the person's language. ``building`` calls these checks, so
-that the caller learns of mistakes at once.
+renders a message for each channel, in the person's language. The module ``building`` calls these
+checks, so that the application learns of mistakes at once.
 
 A workflow may have a *digest*, which collects a person's runs and sends them as one summary.
 """
@@ -114,8 +114,8 @@ def run_fields(
         raise InvalidNotification("template", "is required for person: it names the workflow")
     fields: dict[str, Any] = {}
     if isinstance(labels := request.labels, Mapping):
-        # A tenant is a customer organization, and a broadcast is a request for many people. The
-        # labels that Notify sets do not count towards the limit.
+        # ``own`` has Notify's labels for the tenant (a customer organization) and the broadcast (a
+        # request for many people). The labels that Notify sets do not count towards the limit.
         own = {} if request.tenant is None else {TENANT_LABEL: read_tenant_id(request.tenant)}
         own |= {BROADCAST_LABEL: request.id} if request.broadcast else {}
         if len(labels.keys() - {APPLICATION_LABEL, SECRET_LABEL, *own}) > MAX_RUN_LABELS:

@@ -111,6 +111,7 @@ class Stores:
 
     @_Once
     def categories(self) -> Categories:
+        """The categories of notifications, such as "billing", that people can switch off."""
         return Categories(self.settings)
 
     # RabbitMQ
@@ -144,10 +145,12 @@ class Stores:
 
     @_Once
     def limits(self) -> Limits:
+        """The rate limits and circuit breakers that all workers share."""
         return Limits(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def suppressions(self) -> SuppressionList:
+        """The addresses that must not be contacted."""
         settings = self.settings
         return SuppressionList(
             self.redis,
@@ -162,14 +165,17 @@ class Stores:
 
     @_Once
     def change_sync(self) -> ChangeSync:
+        """The state of copying people, preferences and the like between Redis and SQL."""
         return ChangeSync(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def archivers(self) -> ArchiverNotes:
+        """The running archivers, which are the processes that fill the SQL database."""
         return ArchiverNotes(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def changes(self) -> ChangeLog:
+        """The log of writes to people, tenants, suppressions and similar data."""
         return ChangeLog(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
@@ -179,16 +185,19 @@ class Stores:
 
     @_Once
     def tenants(self) -> TenantStore:
+        """The customer organizations on whose behalf applications send."""
         redis = self.settings.redis
         return TenantStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def wording(self) -> WordingStore:
+        """The texts with which tenants replace those of a template."""
         redis = self.settings.redis
         return WordingStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def accounts(self) -> AccountStore:
+        """The tenants' own accounts at providers."""
         redis = self.settings.redis
         return AccountStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
@@ -198,11 +207,13 @@ class Stores:
 
     @_Once
     def endpoints(self) -> EndpointStore:
+        """The URLs at which tenants receive webhooks."""
         redis = self.settings.redis
         return EndpointStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def retry_copies(self) -> RetryCopies:
+        """Copies of waiting webhook retries, with which a retry can be sent early."""
         return RetryCopies(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
@@ -212,25 +223,30 @@ class Stores:
 
     @_Once
     def fan_outs(self) -> FanOuts:
+        """The progress of each broadcast (one workflow sent to many people)."""
         return FanOuts(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def erasures(self) -> ErasedAddresses:
+        """When each address was erased, so that no older message is sent to it."""
         redis = self.settings.redis
         kept = GUARDS[Guard.ERASURE_MARKS].lasts(self.settings.retentions())
         return ErasedAddresses(self.redis, prefix=redis.prefix, replicas=redis.replicas, kept=kept)
 
     @_Once
     def erasure_notes(self) -> ErasureNotes:
+        """What recent erasures covered, to repeat them after the database is restored."""
         redis = self.settings.redis
         return ErasureNotes(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @property
     def digests(self) -> DigestStore:
+        """The notifications that are being collected into one message for a person."""
         return self.ledger.digests
 
     @_Once
     def batch_contents(self) -> BatchContents:
+        """Hashes of each bulk send's rows, so that a corrected file does not repeat them."""
         redis = self.settings.redis
         return BatchContents(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
@@ -241,6 +257,7 @@ class Stores:
 
     @property
     def runs(self) -> Runs:
+        """The progress of each run (one workflow sent to one person)."""
         return self.ledger.runs
 
     @_Once
@@ -254,23 +271,28 @@ class Stores:
 
     @_Once
     def admissions(self) -> Admissions:
+        """The API's rate limits, and the accepted notifications that no worker has taken yet."""
         return Admissions(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def queue_losses(self) -> QueueLossNotes:
+        """Which of RabbitMQ's queues have lost their messages, and when."""
         return QueueLossNotes(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def sequences(self) -> SequencePlans:
+        """The planned times of each series of notifications, such as reminders."""
         redis = self.settings.redis
         return SequencePlans(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def sessions(self) -> Sessions:
+        """The logins and other state of the operators' web console."""
         return Sessions(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def stream(self) -> RecordStream:
+        """The results of notifications that wait to be copied to the SQL database."""
         return RecordStream(self.redis, prefix=self.settings.redis.prefix)
 
     # SQL. These imports are late, so that workers never load SQLAlchemy.
@@ -293,12 +315,14 @@ class Stores:
 
     @_Once
     def dead_letters(self) -> "DeadLetterStore":
+        """The notifications that were given up, with their content."""
         from notify.stores.archive import DeadLetterStore
 
         return DeadLetterStore(self.database, retention=lambda name: self.settings.retention(name))
 
     @_Once
     def records(self) -> "RecordStore":
+        """The outcome of each notification."""
         from notify.stores.archive import RecordStore
 
         return RecordStore(self.database)
@@ -311,6 +335,7 @@ class Stores:
 
     @_Once
     def content(self) -> "ContentStore":
+        """Copies of sent messages."""
         from notify.stores.archive.content import ContentStore
 
         return ContentStore(self.database)

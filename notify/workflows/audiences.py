@@ -3,8 +3,8 @@
 A broadcast sends one workflow to many people: the subscribers of some topics, plus people listed by
 id, minus those it excludes. This module merges these sources in the order of the people's keys
 (hashes of their ids), so that one key serves as the cursor. For each person it provides a function
-that builds their run, the notification that sends the workflow to that one person. ``fan_out``
-publishes these runs.
+that builds their run, the notification that sends the workflow to that one person. The module
+``fan_out`` publishes these runs.
 """
 
 from collections import defaultdict

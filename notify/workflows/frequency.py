@@ -8,6 +8,15 @@ A run keeps its place until ``per`` seconds after its first step, so it also hol
 it waits, as for the end of quiet hours. A waiting run can end without releasing its place, for
 example by a cancellation. A run that finds a waiting rival therefore checks in Redis whether that
 rival is still alive.
+
+A place has one of these stages:
+
+- ``WAITING``: the run has yet to send its first step.
+- ``URGENT``: the same, for an urgent run. Rivals that are ``WAITING`` do not count against it.
+- ``DONE``: the run has sent or ended. The place is free ``per`` seconds after the run's message.
+
+A run's own record in Redis has the state ``SENDING`` while a worker is evaluating the run, and
+``WAITING`` between evaluations.
 """
 
 import hashlib
@@ -48,13 +57,14 @@ class Frequency:
         if (rule := _rule(evaluation)) is None:
             return None
         state, now = evaluation.state, evaluation.now
-        # ``always`` has the stored messages that are sent regardless of the steps, and ``steps``
-        # the steps taken so far. A replay raises the generation above 1.
+        # ``steps`` are the workflow's steps that the run has taken so far, and ``always`` has the
+        # messages that it sends alongside the steps. The generation numbers the sends of an id, so
+        # it is above 1 after a replay.
         has_begun = state.always or state.steps or message_ids(evaluation.history)
         if has_begun or evaluation.envelope.generation > 1:
             return None
         # Ask for a place. If there is none, ask again after marking the waiting rivals that have in
-        # fact ended. A place is ``DONE`` once its run has sent or ended.
+        # fact ended.
         rivals = self._take(evaluation, rule, retention, runs=rule.runs)
         waiting = [id for id, place in rivals.items() if place.stage is not Stage.DONE]
         records = self._ledger.records(waiting) if waiting else {}
@@ -62,6 +72,7 @@ class Frequency:
             rivals = self._take(evaluation, rule, retention, runs=rule.runs, ended=ended)
         if not rivals:
             return None
+        # All places are taken. Skip the run, unless a rival may be about to free its place.
         for id, place in rivals.items():
             record = records.get(id)
             is_evaluated = record is None or record.state == State.SENDING
@@ -105,8 +116,8 @@ class Frequency:
         """Whether a rival has ended, or a cancellation will end it at its next evaluation."""
         if rival is None or rival.state not in (State.SENDING, State.WAITING):
             return True
-        # Look up the cancellations of the rival's id, template, labels or person. Each covers only
-        # what was accepted before it.
+        # Look up the cancellations of the rival's id, template, labels or person. A cancellation
+        # covers only the notifications that were accepted before it was made.
         labels = rival.details.get("labels") or {}
         own = selectors(rival.id, evaluation.run.template, labels, evaluation.person.key)
         queued = datetime.fromisoformat(rival.first_queued)
@@ -118,8 +129,8 @@ def _rule(evaluation: Evaluation) -> AtMost | None:
     """Returns the workflow's ``at_most``, or None if it does not apply to this run.
 
     It does not apply to a digest (several runs combined into one) or its items. A rule with ``by``
-    counts each value of that variable separately. If the variable is required, the rule does not
-    apply to a run that lacks it, which an earlier version of the template has accepted.
+    counts each value of that variable separately. A run can lack a required variable if it was
+    accepted under an earlier version of the template, and the rule then does not apply to it.
     """
     rule = evaluation.workflow.at_most
     if rule is None or evaluation.workflow.digest or evaluation.run.kind is Kind.DIGEST:
@@ -153,10 +164,7 @@ def _group(evaluation: Evaluation, rule: AtMost) -> str:
 
 
 def _place(evaluation: Evaluation, has_ended: bool) -> Place:
-    """Returns the run's place: the time of its message (0 if it has none), and its stage.
-
-    Waiting runs that are not urgent do not count against a run in the stage ``URGENT``.
-    """
+    """Returns the run's place: the time of its message (0 if it has none), and its stage."""
     state = evaluation.state
     if first := next((each for each in state.steps if each.messages), None):
         return Place(first.started_at, Stage.DONE)

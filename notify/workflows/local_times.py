@@ -57,4 +57,5 @@ def too_late(evaluation: Evaluation) -> PermanentFailure | None:
 def _has_begun(evaluation: Evaluation) -> bool:
     """Whether the run has begun to send, or has been considered for a digest (a combined send)."""
     state = evaluation.state
+    # ``steps`` are the steps taken so far, and ``always`` has the messages sent alongside them.
     return bool(state.always or state.steps or state.digest or joined_a_digest(evaluation.history))

@@ -71,8 +71,8 @@ class AccountHealth:
     None.
     """
     is_refusing: bool = False
-    """Whether the breaker has opened because of a refusal, which one bad message may have
-    caused.
+    """Whether the breaker has opened because the provider refused messages, and not because of an
+    outage. One bad message may be the cause, so urgent messages are still tried.
     """
     is_slowed: bool = False
     """Whether the provider has recently asked this account to send more slowly."""

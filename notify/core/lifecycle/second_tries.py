@@ -6,7 +6,8 @@ provider has accepted it, or may have. Until then, and if it is never sent, the 
 is the latest.
 
 A replay (sending a failed notification again) can be generation 2 too. So a second try is marked as
-such in its queued message, its state in Redis, its dead letter and its record.
+such in its queued message, its state in Redis, its dead letter (the entry of a notification that
+was given up) and its record.
 """
 
 from collections.abc import Iterable, Mapping
@@ -41,9 +42,13 @@ def is_eligible(envelope: Envelope) -> bool:
     A workflow's message gets none if its step waits for a delivery receipt and a later step exists.
     The workflow then falls back to that later step instead.
     """
+    # A ``PLAIN`` notification is content for one address, and a ``MESSAGE`` is one that a workflow
+    # has made.
     if envelope.generation != FIRST or envelope.kind not in (Kind.PLAIN, Kind.MESSAGE):
         return False
     labels = envelope.notification.labels
+    # ``until`` is the state that the workflow's step waits for, such as "sent" or "delivered".
+    # ``ends_with_step`` says that the message expires with its step, when a later one takes over.
     return not labels or InternalLabels(labels).until == "sent" or not ends_with_step(labels)
 
 
@@ -54,6 +59,7 @@ def second_envelope(first: Envelope, provider: str) -> Envelope:
     the expiry of the whole workflow, and not the step's deadline.
     """
     message = first.notification
+    # ``without_fallback`` returns the field changes that restore the workflow's expiry, if any.
     if changes := message.labels and without_fallback(message.labels):
         message = message.evolve(**changes)
     return Envelope(
@@ -82,7 +88,11 @@ def awaits_second_try(latest: NotificationRecord) -> bool:
 
 
 def is_stopped_by(receipts: Iterable[AppliedReceipt]) -> bool:
-    """Whether one of the first try's receipts says that the message arrived, or is not wanted."""
+    """Whether one of the first try's receipts says that the message arrived, or is not wanted.
+
+    A receipt is ``unwanted`` if the recipient has blocked the message or opted out. A receipt with
+    ``part`` is about one part of a long SMS, and does not show that the whole message arrived.
+    """
     return any(
         each.receipt.unwanted
         or (each.receipt.state is ReceiptState.DELIVERED and not each.receipt.part)
@@ -94,8 +104,9 @@ def is_stopped_by(receipts: Iterable[AppliedReceipt]) -> bool:
 def is_second_try(later: Generation, first: NotificationRecord | None) -> bool:
     """Whether the generation ``later`` is a second try, and not a replay.
 
-    Release 0.9 did not store that, so the record of the ``first`` generation decides for its data:
-    only a sent message has a deadline for a second try, and a sent message is never replayed.
+    Release 0.9 did not mark second tries. For its data, generation 2 is a second try if the record
+    of the ``first`` generation has a deadline for one (``second_try_until``). Only a sent message
+    has that deadline, and a sent message is never replayed.
     """
     if later.is_second_try:
         return True
@@ -111,7 +122,8 @@ def with_first_delivery(generations: Mapping[int, NotificationRecord]) -> Notifi
     """Returns the latest record changed to ``delivered``, if the first try has arrived after all.
 
     Returns None if there was no second try, or if nothing needs to change. The result has no
-    ``route``, so that the delivery is not credited to the provider of the second try.
+    ``route`` (the sender and destination under which a provider's receipts are counted), so that
+    the delivery is not credited to the provider of the second try.
     """
     first, latest = generations.get(FIRST), generations[max(generations)]
     if first is None or first.state is not State.DELIVERED or latest.state is State.DELIVERED:

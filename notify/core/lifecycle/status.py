@@ -7,6 +7,15 @@ worker has seen. Neither is complete. So the API, the command line and the conso
 
 A generation is one send of an id; a replay, which sends a dead letter again, starts the next. A
 parent is a notification that only produces others, such as a workflow sent to a person.
+
+The less obvious states and reasons are:
+
+- ``State.ROUTED``: a parent has finished, or a workflow has joined a digest (a combined message).
+- ``State.SKIPPED``: the notification was not sent, usually on purpose, as after an opt-out.
+- ``State.UNKNOWN``: the notification was given up, but may have arrived.
+- ``Reason.UNKNOWN_OUTCOME``: it was given up after an attempt whose result nobody knows.
+- ``Reason.POISON``: it was given up because workers died repeatedly while handling it.
+- ``Reason.LOST``: it was lost before it was sent, for example with one of RabbitMQ's queues.
 """
 
 from collections.abc import Mapping, Sequence
@@ -90,7 +99,8 @@ class StatusEvidence:
     """The data that the stores hold for a notification's id. A caller omits any unread store."""
 
     scheduled: str | None = None
-    """The state of the notification's ``send_at`` schedule, until the notification is published."""
+    """For a notification that is to be sent later (``send_at``), its state in the scheduler. None
+    once it has been published."""
     accepted: bool = False
     """Whether Redis has noted the notification as accepted, and no worker has claimed it since."""
     ledger: Progress | None = None
@@ -116,8 +126,8 @@ def derive_state(evidence: StatusEvidence) -> State | None:
     stoppable |= evidence.ledger is not None and evidence.ledger.reason == Reason.LOST
     if stoppable and evidence.cancelled:
         return State.CANCELLED
-    # Leave out the receipts. The record already reflects those of this generation, and those of
-    # other generations must not change the state.
+    # A failed notification that may have arrived is shown as unknown. Receipts are left out of that
+    # test: the record reflects those of this generation, and the others must not change the state.
     if state is State.FAILED and may_have_arrived(replace(evidence, receipts=())):
         return State.UNKNOWN
     return state
@@ -128,8 +138,8 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
 
     An attempt that got no response may have arrived, whatever later attempts said, until that
     provider's receipt says otherwise. Attempts before a replay do not count, because whoever
-    replayed the notification accepted that risk. They do count if it was cancelled, because the
-    state "cancelled" would claim that nothing was sent.
+    replayed the notification accepted that risk. They do count if the notification was cancelled,
+    because the state "cancelled" would claim that nothing was sent.
     """
     ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
     # First look for evidence of a send: a receipt, the ledger's state, or the archive's record.
@@ -154,7 +164,8 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
         return not unanswered <= _denied_sends(evidence.receipts)
     # The history lists no such attempt, so go by the recorded state and the final reasons.
     if is_parent and any(each.reason for each in sources):
-        # Stored data: releases up to 0.6 recorded an interruption as an unknown outcome.
+        # Ignore an ended parent's recorded state. Releases up to 0.6 recorded it as unknown if a
+        # worker died while processing it, although a parent sends nothing.
         recorded = None
     return recorded is State.UNKNOWN or not reasons.isdisjoint(_UNANSWERED_REASONS)
 
@@ -188,7 +199,8 @@ def is_interruption(entry: Mapping[str, Any], kind: Kind) -> bool:
 
     The ledger stores this like a send without a response. But nothing can have been sent, because a
     parent calls no provider, and its children have records of their own. An entry with the reason
-    ``ledger_lost`` does not count, because the children's records may then be missing.
+    ``ledger_lost`` (Redis has lost data) is no interruption, because the children's records may
+    then be missing.
     """
     return kind in PARENT_KINDS and entry.get("reason") == Reason.WORKER_DIED
 
@@ -234,7 +246,8 @@ def _stored_state(evidence: StatusEvidence) -> State | None:
         if ledger.state is State.SENT:
             # If one copy of the message was sent, it does not matter that a duplicate failed.
             return State.SENT if record.state in DEAD_STATES else record.state
-        # If the times differ, the record belongs to an earlier notification with the same id.
+        # Trust the record only if its time matches the ledger's. Otherwise it belongs to an earlier
+        # notification with the same id.
         if record.created_at == ledger.first_queued:
             return record.state
     return _ended(ledger.reason) if ledger.state is State.FAILED else ledger.state

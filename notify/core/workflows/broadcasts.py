@@ -108,7 +108,8 @@ class FanOutProgress:
     """An upper bound of the audience's size when the broadcast began. Somebody in two topics counts
     twice."""
     due: str = ""
-    """The time at which the broadcast was first due. A repeated request must not move it."""
+    """The time at which the broadcast was first due. A repeated request must not change this time,
+    because it decides which subscribers get the broadcast."""
     moved: bool = False
     """Whether the broadcast's runs were moved to the bulk queues, to be fair to other senders."""
 
@@ -162,7 +163,8 @@ class BroadcastOrigin:
         """Whether the person was listed, or has followed one of the topics ever since ``due``.
 
         ``subscribed`` has the time at which the person subscribed to each topic. A subscription
-        from before the person's erasure does not count: release 0.3 may have left it in place.
+        from before the person's erasure does not count. Such a subscription can still exist if
+        release 0.3 did the erasure.
         """
         times = (subscribed[each] for each in self.topics if each in subscribed)
         return not self.topics or any(

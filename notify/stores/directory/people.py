@@ -1,11 +1,11 @@
 """Reads and writes stored people: their addresses, push devices, properties and preferences.
 
 An application stores a person so that it can later send to the person's id instead of an address.
-Each person is one Redis hash, which a single command reads. A ``key`` in this module is the digest
-of a person's id (``person_key``), also called the person's hash, and names that Redis hash.
+Each person is one Redis hash, which a single command reads. A ``key`` in this module is a hash of a
+person's id (``person_key``), and is part of the name under which Redis stores the person.
 
-``person_scripts`` describes the stored fields, and has the Lua scripts that make each change
-atomic.
+The module ``person_scripts`` describes the stored fields, and has the Lua scripts that make each
+change atomic.
 """
 
 import json
@@ -219,10 +219,10 @@ class PersonStore:
     ) -> Person:
         """Stores preferences, even for a person who is not stored otherwise. Returns the person.
 
-        Repeating a stored choice keeps its original time and author, with two exceptions. They are
-        replaced if the recipient confirms an opt-out that somebody else made. They are also
-        replaced if the recipient switches a category off again, and so ends an opt-in for one of
-        its channels.
+        Repeating a stored choice keeps its original time and author. The time and author are
+        replaced in only two cases: if the recipient confirms an opt-out that somebody else made, or
+        if the recipient switches a category off again, and so ends an opt-in for one of its
+        channels.
         """
         return self.update(
             PersonUpdate(key=key, id=id, action="preference", choices=choices, tenant=tenant), by=by
@@ -243,9 +243,9 @@ class PersonStore:
         self._replication.confirm(self._prefix, erased)
 
     def erase_former_devices(self, key: str, history: Iterable[Change], *, by: str) -> None:
-        """Erases the history of the person's former devices, because it names the person as owner.
+        """Erases the logged changes of the person's former devices, which name the person as owner.
 
-        ``history`` is the person's logged changes, in which those devices are found.
+        ``history`` is the person's own logged changes, in which those devices are found.
         """
         # A device's field is "d:" and the hash of its address.
         names = {name for each in history for name in each.set if name.startswith("d:")}

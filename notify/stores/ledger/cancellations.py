@@ -11,7 +11,7 @@ many cancellations there are.
 A cancellation covers only what was accepted before its time, so a corrected notification with the
 same label or template is sent. Several cancellations of one selector are merged into one entry, and
 only ``Cancellation.covers_accepted`` decides what that entry covers.
-``stores.directory.cancellations`` describes the keys.
+The module ``stores.directory.cancellations`` describes the keys.
 """
 
 import json
@@ -51,7 +51,9 @@ from notify.stores.ledger.base import LedgerBase
 from notify.stores.ledger.digests import Member
 from notify.stores.redis.connection import Command, Script
 
-# The kinds of selector. A selector is its kind, a space and a value.
+# The kinds of selector. A selector is its kind, a space and a value. A batch is a bulk send, a
+# replay is an operator's job that sends failed notifications again, and a schedule sends at planned
+# times. Each of these three puts its id into a label of its notifications, such as "replay".
 ID: Final = "id"
 BATCH: Final = "batch"
 REPLAY: Final = "replay"
@@ -118,7 +120,8 @@ class Cancellation:
     kept_until: int = 0
     """When Redis may forget the cancellation, in epoch seconds."""
     made_at: datetime | None = None
-    """When the cancellation was made, if ``before`` was in the future then."""
+    """When the cancellation was made. It is set only if the cutoff ``before`` was chosen to lie in
+    the future, so as to cover notifications that were yet to be accepted."""
     scheduled_before: datetime | None = None
     """An earlier cutoff for notifications with a ``send_at``. It is set when a cancellation that
     covers them is merged with a later one that spares them.
@@ -175,21 +178,23 @@ class Cancellation:
         # The ordinary case.
         if queued < self.before:
             return True
-        # What was queued after the cutoff is covered only if a recurring schedule was publishing
-        # it.
+        # The notification was queued after the cutoff. It is covered only if it comes from a
+        # cancelled recurring schedule, and not from an operator's replay.
         if REPLAY in labels:  # a replayed broadcast's run
             return False
-        # A schedule that was firing at the cutoff goes on publishing for a moment, so compare the
-        # occurrence's planned time. Its label is in UTC too, so the texts can be compared.
+        # A schedule that was firing at the cutoff goes on publishing for a moment. What counts is
+        # therefore the time for which the send was planned, in the label "planned". That label is
+        # ISO text in UTC, so it can be compared with the cutoff as text.
         before = self.before.astimezone(UTC).isoformat()
         is_firing = self.kind == SCHEDULE and InternalLabels(labels).run is None
-        # ``replanned`` is set on a send that replaces a stopped one, and says when that was
-        # planned.
+        # A send that replaces a stopped one has ``replanned``, the time at which the replacement
+        # was planned. It takes the place of the original time, which has already passed.
         planned = InternalLabels(labels).replanned or labels.get("planned", before)
         return is_firing and planned < before
 
     @property
     def _scheduled_limit(self) -> datetime | None:
+        """The cutoff for notifications with a ``send_at``, or None if they are spared."""
         return None if self.keep_scheduled else self.scheduled_before or self.before
 
     def added_to(self, earlier: "Cancellation", now: datetime) -> Self:
@@ -233,7 +238,7 @@ class Cancellation:
         return RECIPIENT if self.kind == RECIPIENT else self.selector.partition("=")[0]
 
     def __str__(self) -> str:
-        """Returns the text that the dead letters of cancelled notifications have as ``detail``."""
+        """Returns the text that is archived as the ``detail`` of a cancelled notification."""
         by = f" by {self.by}" if self.by else ""
         return f"{self.scope} was cancelled{by}"
 
@@ -415,8 +420,8 @@ def selectors_of(notification: Notification) -> list[str]:
 def tag(selector: str) -> str:
     """Returns a selector's *tag*: a hash of eight characters.
 
-    The ledger's record of a notification keeps its template and labels as tags, so that it can be
-    searched for by them.
+    A notification's record in Redis keeps its template and labels as tags, so that records can be
+    searched by template or label.
     """
     kind, _, value = selector.partition(" ")
     if kind in (BATCH, REPLAY, SCHEDULE):
@@ -430,7 +435,11 @@ def tags(own: Sequence[str]) -> str:
 
 
 def stored_forms(own: Sequence[str]) -> list[str]:
-    """Returns the hash fields that may hold these selectors' cancellations: plain, then hashed."""
+    """Returns the hash fields that may hold these selectors' cancellations: plain, then hashed.
+
+    A cancellation is stored under its selector's hash if the selector was concealed because it
+    names a person, or if the cancellation was restored from the archive.
+    """
     return [*own, *map(hashed_selector, own)]
 
 

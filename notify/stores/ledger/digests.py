@@ -2,11 +2,17 @@
 
 Each collected notification is a run (one workflow for one person), and is called an *item* of the
 digest. The digest is sent by a run of its own, which waits until the digest is due and then closes
-it. ``workflows/digests.py`` has that logic, and ``digest_scripts`` describes the keys.
+it. The module ``workflows.digests`` has that logic, and the module ``digest_scripts`` describes the
+keys.
 
 Joining and closing are one atomic script each, so an item either joins a digest before it closes,
 or opens the next digest. Both return the time of their write together with Redis's current time. A
 crash of Redis can lose a recent write, so the caller relies on a write only when it is old enough.
+
+- A digest *shows* only its newest ``max_items`` items. It keeps the next older ones as *spares*.
+- An item is *withdrawn* when it is taken out of its digest, as by a cancellation.
+- A closed digest is *split* if no single version of the template fits all of its items.
+- A *recovery* (``notify recover``) publishes a digest's run again if RabbitMQ has lost it.
 """
 
 import json
@@ -48,11 +54,12 @@ class Digest:
     published: bool
     """Whether RabbitMQ is known to have the digest's run."""
     published_at: datetime | None = None
-    """When RabbitMQ confirmed the digest's run. 0.4 and earlier did not store it."""
+    """When RabbitMQ confirmed the digest's run. Release 0.4 and earlier did not store it."""
     resumed_at: datetime | None = None
     """When a recovery last published the digest's run again."""
     read_at: datetime
     splits: int = 0
+    """How many digests have been split off from this one."""
     route: Mapping[str, Any] | None = field(default=None, repr=False)
     """The fields from which a recovery rebuilds the digest's run. Kept until the digest closes."""
 
@@ -78,7 +85,9 @@ class DigestItem(NamedTuple):
 class Member:
     """The metadata that a digest keeps of every item, so that the item can be cancelled.
 
-    Times are epoch seconds.
+    Times are epoch seconds. ``generation`` is 1 unless the item was sent again under its id.
+    ``callback`` names the webhook that reports the item's outcome, and ``version`` is the version
+    of its template. ``via`` describes the broadcast that has created the item, if any.
     """
 
     created_at: float
@@ -94,7 +103,8 @@ class Member:
     only_unread: bool = False
     """Whether the digest omits the item once the person has read it in the inbox."""
     moved: bool = False
-    """Whether the item was moved to the bulk queues as part of a burst; see ``intake.fairness``."""
+    """Whether the item was part of a burst, and was moved to the low-priority bulk queues so that
+    it would not delay other senders."""
 
     @classmethod
     def of(cls, envelope: Envelope, *, only_unread: bool = False) -> Self:
@@ -222,9 +232,9 @@ class DigestStore:
             yield {item: Member.from_json(text) for item, text in found.items()}
 
     def all_members(self, digest: Digest) -> Iterator[Mapping[str, Member]]:
-        """Like ``members``, but also yields default metadata for the items that 0.3 has stored.
+        """Like ``members``, but also yields default metadata for the items that have none.
 
-        That release kept only the items' ids.
+        Release 0.3 stored no metadata for its items.
         """
         known = set[str]()
         for page in self.members(digest.id):
@@ -278,6 +288,9 @@ class DigestStore:
         If no digest is open, or the open digest's id is ``avoid``, a new digest is opened with the
         id ``new_id``, the time ``due`` and the ``route`` (see ``Digest.route``). Returns None if
         the person was erased after the item was created.
+
+        The caller passes as ``avoid`` an open digest that will not be sent, such as a cancelled
+        one. ``member`` is the item's metadata, which by default is derived from ``item``.
         """
         person = person_key(item.recipient)
         arguments = (

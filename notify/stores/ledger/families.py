@@ -8,8 +8,8 @@ When the application repeats the request, the marks show that there is something
     PREFIX:incomplete:ID            exists for each ancestor of a lost notification
     PREFIX:incomplete-members:ID    the hashes of a broadcast's members who have lost something
 
-Both keys are on the main Redis even if there is a cluster, and stay until they expire. So only a
-descendant's own record says whether it is still lost.
+Both keys are on the main Redis even if there is a cluster, and stay until they expire, even after
+a rebuild. So only a descendant's own record says whether it is still lost.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -37,7 +37,7 @@ redis.call('PEXPIRE', KEYS[1], ARGV[1])
 """)
 
 # Stores in the record KEYS[1] the time at which its lost notification is queued again. It does
-# nothing unless the record's state is still "dead".
+# nothing unless the record's state is still "dead" (given up), as that of a lost notification is.
 _MARK_REPEATED: Final = Script(f"""
 if redis.pcall('HGET', KEYS[1], '{RecordField.STATE}') == 'dead' then
   local time = redis.call('TIME')

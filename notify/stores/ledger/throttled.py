@@ -1,10 +1,10 @@
 """Keeps a note in Redis of each notification that has to wait before its first attempt.
 
 Such a notification waits for the throttle, which limits the messages to one recipient, or for a
-provider. The ledger has a record of a notification only once a worker has claimed it for sending,
-so lookups would know nothing of this wait. A *note* lets them find the notification by its id or
-its recipient. Notes do not affect sending, and they expire on their own. A note is a JSON array to
-which later versions may only append.
+provider. Redis has a record of a notification only once a worker has claimed it for sending, so
+status lookups would know nothing of this wait. A *note* lets them find the notification by its id
+or its recipient. Notes do not affect sending, and they expire on their own. A note is a JSON array
+to which later versions may only append.
 
 | key | content |
 |---|---|
@@ -38,6 +38,8 @@ _COUNTED_LONGER: Final = 60
 # The start of both scripts. No note is written if the recipient's data was erased after the
 # notification was created.
 # KEYS: the note, the recipient's ids, and the time of that erasure
+# ARGV: the id, the note, when the wait ends, milliseconds to keep the note, the time before which
+# the recipient's entries have expired, and when the notification was created
 _FUNCTIONS: Final = """
 local id, note, ends, kept, expired, created = unpack(ARGV)
 local function is_erased()
@@ -57,8 +59,10 @@ end
 _RECORD: Final = Script(_FUNCTIONS + "if not is_erased() then write() end")
 # Writes the note of a wait for another cause. Returns 0 if the queue has too many notes, and
 # otherwise 1. It never replaces a throttle's note, because ``notify recover`` needs those notes
-# after a data loss.
+# after a data loss. A note's tenth element is ``by_throttle``.
 # Further KEYS: ``held-in`` and ``held-over``
+# Further ARGV: the time before which ended waits no longer count, ``MAX_WAITS``, and seconds to
+# keep ``held-over``
 _RECORD_WAIT: Final = Script(
     _FUNCTIONS
     + """
@@ -98,6 +102,7 @@ class WaitNote:
     template: str | None
     labels: Mapping[str, str]
     recipient_key: str = ""
+    """The hash of the recipient."""
     by_throttle: bool = True
 
 

@@ -35,9 +35,10 @@ NO_SHARD: Final = "unknown"
 """The placeholder for a shard's address while no node says which primary has a key."""
 # Seconds between the checks of whether an outage is over.
 _LOOK_EVERY: Final = 0.5
-# Each MOVED reply corrects one slot of the map, and a call may use the slots of all sixteen
-# partitions of the ledger.
+# Each MOVED reply corrects one slot of the map. The ledger's keys are spread over sixteen slots,
+# and one call may use all of them.
 _MAX_REDIRECTIONS: Final = 20
+# The errors which mean that a primary is down, and not that it has refused a command.
 _SILENT: Final = (redis.ConnectionError, redis.TimeoutError, ClusterDownError)
 
 
@@ -111,8 +112,9 @@ class Cluster:
     def execute(self, commands: Sequence[Command[Any]], redirections: int = 0) -> None:
         """Executes the commands, in one round trip for each shard.
 
-        A command goes to the shard that has the key in its ``place``. If a shard fails, the
-        commands for the other shards still get their replies before the error is raised.
+        A command's ``place`` is a key in the same hash slot as the keys that it uses, and decides
+        its shard. If a shard fails, the commands for the other shards still get their replies
+        before the error is raised. ``redirections`` counts the MOVED replies followed so far.
         """
         by_shard: dict[str, list[Command[Any]]] = defaultdict(list)
         for command in commands:
@@ -133,6 +135,9 @@ class Cluster:
             server.client.connection_pool.disconnect(inuse_connections=False)
 
     def _execute_on(self, shard: str, commands: list[Command[Any]], redirections: int) -> None:
+        # After a redirection, only the commands without a reply are sent again. That is not
+        # possible if some had a reply from an earlier execution, because those look answered even
+        # if they were redirected.
         were_new = len(unanswered(commands)) == len(commands)
         try:
             self._call(shard, commands[0].place, lambda server: server.execute(*commands))
@@ -142,6 +147,10 @@ class Cluster:
             self.execute(unanswered(commands), redirections + 1)
 
     def _call(self, shard: str, key: str, work: Callable[[SharedRedis], _T]) -> _T:
+        """Calls ``work`` with a shard's connection, or fails at once if that shard is down.
+
+        A MOVED reply corrects the slot map, and a missing answer begins an outage.
+        """
         outage = self._outages.get(shard)
         if outage or shard == NO_SHARD:
             self._watch()
@@ -205,6 +214,7 @@ class Cluster:
             self.close()
 
     def _is_over(self, shard: str, key: str) -> bool:
+        """Whether an outage has ended: its key has another primary, or the old one answers."""
         if (self._map.primary_of(key) or NO_SHARD) != shard:
             return True
         if shard == NO_SHARD:
@@ -238,7 +248,10 @@ class ClusteredRedis(SharedRedis):
 
 
 def connect(settings: RedisSettings, *, errors: str = "replace") -> SharedRedis:
-    """Returns the connection for everything in Redis, including the ledger."""
+    """Returns the connection for everything in Redis, including the ledger.
+
+    ``errors`` says what happens to bytes that are not UTF-8, as in ``bytes.decode``.
+    """
     if settings.cluster_url:
         return ClusteredRedis(settings.url, settings.cluster_url, settings.timeout, errors=errors)
     return SharedRedis(settings.url, settings.timeout, errors=errors)

@@ -136,12 +136,14 @@ class DeadLetterStore(Database):
         add = _add_to_sqlite if self.dialect == "sqlite" else _add_to_postgresql
         with self.writing() as connection:
             lock_records(connection)
+            # An *identity* is the unique key by which a letter is recognized if it arrives twice.
             keys = letter_identities(connection, letters, self._retention)
             rows = to_rows(letters, datetime.now(UTC), keys)
             new = add(connection, rows)
             insert_rows(connection, LABELS, [label for row in new for label in label_rows(row)])
             if len(new) < len(rows):
-                # A duplicate of an erased letter gets no record, which would restore personal data.
+                # A duplicate of a letter whose personal data was erased gets no record, because
+                # that record would bring the data back.
                 columns = DEAD_LETTERS.c
                 these = columns.identity.in_([row["identity"] for row in rows])
                 found = connection.execute(select(columns.identity, columns.state).where(these))
@@ -149,6 +151,8 @@ class DeadLetterStore(Database):
                 letters = [e for key, e in zip(keys, letters, strict=True) if key not in erased]
             records = filter(None, map(record_of_letter, letters))
             save_records(connection, records, self.subscriptions, self.sharing)
+            # A message that failed because its id was in use has no record. Mark its workflow as
+            # changed, so that the failure shows in the workflow's result.
             record_conflicts(connection, letters)
         return len(new)
 

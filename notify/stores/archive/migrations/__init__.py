@@ -6,11 +6,11 @@ because later releases will change that code. A released migration never changes
 to undo it is to restore a backup.
 
 Processes of earlier releases refuse to use an archive with a newer version. So a change that they
-can safely ignore, such as a new table, an optional column or an index, goes into ``additions``
-instead, which leaves the version as it is.
+can safely ignore, such as a new table, an optional column or an index, goes into the module
+``additions`` instead, which leaves the version as it is.
 
 The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 0.1, whose schema 7
-is converted to 1 by ``from_schema_7``.
+is converted to 1 by the module ``from_schema_7``.
 """
 
 from importlib.resources import files

@@ -2,8 +2,8 @@
 
 A digest collects several workflow runs for one person, its *items*, and sends them combined later.
 If Redis has dropped the items by then, the digest ends as expired, and only the archive still knows
-which items it had. ``writing`` calls this whenever it saves records, so that those items do not go
-on looking as if they were handled.
+which items it had. The module ``writing`` calls ``unsent_items`` whenever it saves records, so that
+those items do not go on looking as if they were handled.
 """
 
 from collections.abc import Iterable, Iterator
@@ -51,6 +51,7 @@ def unsent_items(
     if not ids:
         return []
     query = select(NOTIFICATIONS).where(among(connection, _RECORDS.id, ids))
+    # An id has a row for each time that it was sent, and ``latest`` marks the newest.
     digests = (record_from_row(row) for row in connection.execute(query) if row.latest)
     expired = [*filter(lacks_its_items, digests)]
     # A writer in a "turn" has locked only some of the ids, and the items may have any. Raising

@@ -134,14 +134,16 @@ def _read_page(archive: Database, page: Select[Any]) -> Sequence[Any]:
 def _delete_unchanged(archive: Database, ids: Sequence[str], before: datetime, writers: int) -> int:
     """Deletes the records of these ids, except any that have changed since ``before``.
 
-    With several writers, it takes about one transaction for each, to leave room for the others.
+    With several writers, the work is divided into about that many transactions. Each locks only a
+    part of the records, so that the other writers can go on.
     """
     unchanged = _RECORDS.changed_at < micros(before)
     if writers == 1:
         with archive.writing() as connection:
             return delete_records(connection, ids, unchanged)
     # Writers lock records by partition, a hash of the id. ``write_in_turns`` locks a few partitions
-    # in each transaction, and passes their numbers as ``own``.
+    # in each transaction, and passes their numbers as ``own``. A deletion needs no place in the
+    # numbered order of changes, hence ``numbered=False``.
     numbers = {id: partition_of(id) for id in ids}
 
     def delete_own(connection: Connection, own: Collection[int]) -> int:

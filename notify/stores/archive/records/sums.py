@@ -139,6 +139,11 @@ class DeliveryChanges:
         add_to_sums(connection, DELIVERY_SUMS, dict(sorted(self._rows.items())))
 
     def _row(self, record: NotificationRecord) -> list[int] | None:
+        """Returns the counts to which a record belongs, or None if it is not counted.
+
+        Counted are the messages that a provider has accepted or rejected, whether sent directly
+        (``PLAIN``) or by a workflow (``MESSAGE``). Items of the in-app inbox are left out.
+        """
         was_answered = record.state in SENT_STATES or _was_rejected(record)
         is_message = record.kind in (Kind.PLAIN, Kind.MESSAGE) and record.channel != INBOX_CHANNEL
         if not (was_answered and is_message):
@@ -167,8 +172,9 @@ def count_changes(
         total[0] += sign
         total[1] += sign * max(0.0, (record.changed_at - record.created_at).total_seconds())
         prefix, colon, _ = record.id.partition(":")
-        # In the id of a workflow's message, such as "order-7:sms", the prefix may be the id of the
-        # workflow's run and not an application's name.
+        # An id's prefix names its application, unless Notify has made that prefix itself. It does
+        # so for status callbacks, and for a workflow's message such as "order-7:sms", where
+        # "order-7" is the id of the run (the workflow sent to one person).
         is_own = (
             record.id.startswith(CALLBACK_PREFIX) or InternalLabels(record.labels).run == prefix
         )
@@ -184,7 +190,9 @@ def new_failures(
 ) -> list[tuple[int, str, str]]:
     """Returns the quarter hour, channel and provider of each failed attempt that ``old`` lacks.
 
-    The attempts of a dead letter may come from any publisher, and so may be malformed.
+    The attempts of a dead letter (a notification that was given up) may come from any publisher,
+    and so may be malformed. An interruption, where a worker died on a notification that only
+    produces others, is no failure of a provider.
     """
     known = [_identity(each) for each in old.attempts] if old else []
     return [

@@ -7,6 +7,18 @@ a subject to a change log. The archiver process runs both classes here as jobs.
 ``ChangeKeeper`` moves changes from the log to the archive (the SQL database), and restores what
 Redis has lost. ``Copier`` finds data in Redis that has no change in the log: what release 0.4 or
 earlier has stored, and everything that is newer than an archive that was restored from a backup.
+
+``ChangeSync``, the Redis side of both classes, has these methods among others:
+
+    adopt_archive    stores the archive's identity, and begins a restore if Redis has used another
+    compare_counter  pauses sending if Redis is from a backup, or its counter is behind the copy in
+                     the archive
+    mark_lost        pauses sending until the subjects are restored
+    settle           ends a step in Redis, and returns False if the step must be repeated
+    request_recopy   sets or clears the flag ``recopy``, which makes ``Copier`` compare all subjects
+    removed          lists the subjects that a recent change has deleted
+    adopt            updates the subjects of erasure marks or providers' modes from the separate
+                     keys that workers read, and returns those subjects
 """
 
 import logging
@@ -107,7 +119,8 @@ class ChangeKeeper:
             subjects = {row.subject for row in rows if not row.subject.startswith(SEND_ATS)}
             restored = current_states(connection, subjects)
             # Add what was deleted together with an erased person or address, or a deleted tenant.
-            # Such a deletion may have no change of its own in the archive.
+            # Such a deletion may have no change of its own in the archive. A suppression without
+            # any archived change (``at`` is None) gets the time of its address's erasure.
             restored += current_states(connection, erased_with(restored))
             erased_at = suppressions_erased_with(restored)
             unknown = (e for e in current_states(connection, erased_at) if e.at is None)
@@ -213,7 +226,8 @@ class Copier:
                 yield from self._redis.suppressions(
                     channel, None if everything else self._compared_until
                 )
-        # 0.4 and earlier enabled a provider by deleting its key, which no scan would find.
+        # Release 0.4 and earlier enabled a provider by deleting the key of its mode. A scan of
+        # Redis cannot find a deleted key, so check the modes that the archive knows.
         yield from map(self._redis.adopt, self._archived(PROVIDER_MODES))
         if everything:
             yield from self._redis.marks_and_modes()
@@ -227,6 +241,7 @@ class Copier:
 
         It yields empty lists, because these subjects need no comparison.
         """
+        # ``INDEXED`` has the name prefixes of the subjects that have derived keys.
         for family in INDEXED:
             for subjects in self._archived(family):
                 self._redis.reindex(subjects)

@@ -89,12 +89,12 @@ class ArchiveConsumer:
                 return
 
     def renew(self) -> None:
-        """Consumes on a new channel, after a long silence. No message may be unacknowledged.
+        """Consumes on a new channel, after a long silence. Acknowledge all messages first.
 
         If a queue is deleted and declared again at once, RabbitMQ 3.10 sends no cancellation. Until
-        the old channel closes, it counts the new queue's messages as delivered to the old consumer,
-        which never receives them. The silence may also mean that RabbitMQ has a new address, so the
-        connection is replaced too if it has reached its maximum age.
+        the old channel closes, RabbitMQ counts the new queue's messages as delivered to the old
+        consumer, which never receives them. The silence may also mean that RabbitMQ has a new
+        address, so the connection is replaced too if it has reached its maximum age.
         """
         if has_expired(self._connection.opened):
             old, self._connection = self._connection, self._connect()

@@ -4,9 +4,17 @@ An application can withdraw a run (one workflow sent to one person), a broadcast
 many people), or a digest (several runs combined into one message). The inbox item of a digest is
 also deleted once no run remains in the digest.
 
-The request records the withdrawal in Redis, and deletes the first pages of items. The archiver
-process then repeats the whole pass, so that neither a crash nor a record that had not yet reached
-the SQL archive leaves an item behind. Functions raise ``Unavailable``.
+The application's request records the withdrawal in Redis, and deletes the first pages of items. The
+archiver process then goes through all pages again (a *pass*), so that neither a crash nor a record
+that had not yet reached the SQL archive leaves an item behind. Functions raise ``Unavailable``.
+
+These names are defined in other modules:
+
+    item.run            the id of the run or digest that has made an inbox item
+    person_key          the hash of the id of the item's owner
+    possible_broadcast  the id of a run's broadcast, judging only by the form of the run's id
+    ancestor_ids        the ids of the notifications that a notification came from
+    Candidate           a run in a digest; ``accepted`` has the run's id, labels and creation time
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -44,8 +52,9 @@ class Withdrawals:
         # that after an error they start again from their first page.
         begun, self._passes = self._passes, {}
         unfinished = stores.inbox_deletions.unfinished()
-        # Records wait in a Redis stream until they are archived. A pass begins only when no record
-        # from before its withdrawal is left there.
+        # Records wait in a Redis stream until they are archived. A pass finds items through the
+        # archive, so it begins only when no record from before its withdrawal is left in the
+        # stream.
         archived_until = stores.stream.oldest() if unfinished else None
         for id, at in unfinished.items():
             if archived_until is not None and archived_until <= at:
@@ -121,6 +130,8 @@ def delete_items(items: Sequence[ItemKey], stores: Stores) -> int:
 
 def are_withdrawn(items: Sequence[NewItem], stores: Stores) -> list[bool]:
     """Returns for each arriving item whether its run or its broadcast has been withdrawn."""
+    # For each item, the ids whose withdrawal covers it. A withdrawal covers only the items that
+    # were created up to its time.
     senders = [
         [*filter(None, (each.item.run, possible_broadcast(each.item.run, each.person_key)))]
         for each in items

@@ -55,6 +55,8 @@ class HealthReports:
 
     def _report(self, channels: tuple[ProviderHealth, ...]) -> None:
         with suppress(LedgerUnavailable), ExitStack() as stack:
+            # ``reporting`` takes a channel's counts, and puts them back if the write to Redis
+            # fails.
             reports = {each.channel: stack.enter_context(each.reporting()) for each in channels}
             states = self._limits.report_channels(reports)
             for each in channels:

@@ -5,6 +5,18 @@ combined, which are its items), or a broadcast (a run for each of many people). 
 (locks) its id and checks it like any notification. But instead of a provider it calls the router,
 which evaluates the workflow and publishes the next messages. This module then records the result. A
 run that has to wait goes to a delay queue, as a retry does, but uses up no retry.
+
+These names are defined in other modules:
+
+    Handled     the result for a message that has been dealt with
+    ClaimFacts  what was read together with the claim, such as the person and any cancellation
+    judge       turns those facts into a verdict: ``PROCEED``, a wait, or a ``PermanentFailure``
+    Reads       the person, the tenant, and the run's stored steps and history
+    Requeue     raised if the outcome or the next step could not be stored
+    ClaimEnded  raised if this worker has lost its claim during the evaluation
+    Guard       a kind of expiring data in Redis that prevents wrong sends; a run that has outlived
+                that data fails, with the guard as its ``code``
+    on_trial    the message was taken from a paused queue, to test whether sending works again
 """
 
 import time
@@ -173,7 +185,7 @@ class RunPipeline(EvaluatingPipeline):
         return super()._without_sending(envelope, claim)
 
     def _name_messages(self, poison: Envelope) -> None:
-        """Adds its published messages to the history of a poison run (one that crashes workers).
+        """Adds to the history of a poison run (one that crashes workers) the messages it published.
 
         The run's result is derived from those messages.
         """
@@ -197,7 +209,7 @@ class RunPipeline(EvaluatingPipeline):
         )
 
     def _may_be_capped(self, envelope: Envelope) -> bool:
-        """Whether the throttle may drop the run, which it must not if a digest may take it."""
+        """Whether the throttle may drop the run. A run that may join a digest is never dropped."""
         run = envelope.notification
         return super()._may_be_capped(envelope) and not self.router.may_be_digested(run)
 
@@ -208,14 +220,18 @@ class RunPipeline(EvaluatingPipeline):
         digest.
         """
         verdict = judge(facts)
+        # Update the metric of the runs that the limit for one recipient has stopped.
         self.count_flood(verdict)
-        # The digest is so old that its items may have expired in Redis. Look, and judge again.
+        # The digest is so old that its items may have expired in Redis. Check whether Redis still
+        # has them, and judge again.
         if isinstance(verdict, PermanentFailure) and verdict.code == Guard.DIGEST_ITEMS:
             read = partial(self.stores.digests.get, facts.envelope.notification.id)
             return judge(replace(facts, has_items=self.until_durable(read) is not None))
         if isinstance(verdict, PermanentFailure) and verdict.reason == Reason.CANCELLED:
             leave = partial(self.router.digests.leave, facts.envelope.notification)
             if not self.until_durable(leave):
+                # It is too late to leave the digest. Judge again without the cancellation, and
+                # without ``unreserved``, a failure that was found during the claim.
                 return judge(replace(facts, cancelled="", unreserved=None))
         return verdict
 
@@ -252,17 +268,18 @@ class RunPipeline(EvaluatingPipeline):
 
 
 def _is_unsent_step(envelope: Envelope, failure: PermanentFailure, reads: Reads) -> bool:
-    """Whether the run belongs to a sequence, and has expired before its steps sent anything.
+    """Whether the run belongs to a sequence, and has expired before it sent any message.
 
     A sequence is a timed series of runs, such as reminders. Such a run is skipped, and not failed.
     """
     run = envelope.notification
     if failure.reason != Reason.EXPIRED or not InternalLabels(run.labels).sequence:
         return False
+    # A broadcast with progress has already begun to go through its audience.
     if envelope.kind is Kind.BROADCAST and run.origin.progress:
         return False
-    # A code in ``GUARDS`` means that the run has outlived data in Redis that prevents wrong sends,
-    # such as its stored steps. That remains a failure.
+    # A code in ``GUARDS`` means that the run has outlived data in Redis, such as its stored steps.
+    # That remains a failure.
     return failure.code not in GUARDS and not any(each.messages for each in reads.state.steps)
 
 

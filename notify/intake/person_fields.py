@@ -66,8 +66,9 @@ def _read_text(name: str, value: Any, region: str | None) -> Any:
     if "***" in text:
         raise ValueError("is masked; give it in full")
     recipient = read_recipient(name, text, region)
-    # Some URLs are reserved for Notify's own use. Otherwise, one application could make sends to
-    # another's callback fail, until that callback is put on the suppression list.
+    # Refuse the URLs that stand for applications' callbacks and tenants' endpoints. Otherwise, one
+    # application could cause failed sends to another's callback, and so get that callback put on
+    # the suppression list (the recipients that are no longer sent to).
     if name == "webhook" and (use := url_reserved_for(canonical(name, recipient))):
         raise ValueError(f"is reserved for {use}")
     return recipient

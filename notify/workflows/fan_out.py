@@ -10,7 +10,19 @@ Publishing a page twice is harmless, because a member's notification always has 
 workers drop duplicates. That works only for as long as Redis remembers these ids, so a broadcast
 that is still unfinished after that time fails.
 
-``audiences`` finds the members; this module only sees them as pages.
+The module ``audiences`` finds the members; this module only sees them as pages.
+
+These names are defined in other modules:
+
+    bulk queue       each channel's queue for the lowest priority, beside those for normal and
+                     urgent
+    Continuing       the outcome "queue the parent again": after ``pause`` seconds in the worker, or
+                     ``slowly``, through the shortest delay queue
+    Waiting, Routed  the outcomes "try again later" and "finished"
+    parent.origin    the parent's field ``via``, parsed: its due time, urgency and progress
+    progress.after   the cursor: the key of the last member that has been dealt with
+    QueueRoute       the channels whose queues the children and their messages pass through
+    Fairness         decides whether a sender's burst leaves the normal queues for the bulk queues
 """
 
 import math
@@ -44,7 +56,8 @@ PAGE: Final = 250
 # The share of an API key's rate-limit burst that a broadcast leaves for the key's other requests.
 _SPARED: Final = 0.2
 # A broadcast pauses while a bulk queue has this many messages. The limit doubles over the first
-# ``_DOUBLED_AFTER`` seconds of a pause, so that the broadcast which has waited longest goes first.
+# ``_DOUBLED_AFTER`` seconds of a pause. As the queue drains, the broadcast that has waited longest
+# is therefore the first to find it below its limit.
 _DEEP: Final = 300
 _DOUBLED_AFTER: Final = 10.0
 _SHORT_PAUSE: Final = 0.25
@@ -222,10 +235,12 @@ class FanOut:
             finally:
                 in_thread(self._fairness.mark_counted, route, size)
         else:
+            # Tell a later ``notify recover`` that the bulk queues may have had normal messages.
             self._stores.admissions.record_any_moved()
             yield True
 
     def _record_bulk_page(self, parent: Notification, route: QueueRoute, count: int) -> None:
+        """Counts a page as this sender's, so that it is not taken for somebody else's backlog."""
         if self._stores.settings.api.fairness:
             in_thread(self._fairness.record_bulk_runs, _sender(parent), route, count)
 
@@ -237,6 +252,7 @@ class FanOut:
         depths = in_thread(self._stores.queue_depths.ready, queues)
         if max(depths, default=0) < _DEEP:
             return None
+        # ``recent`` has the time of the last published page, and the keys of its members.
         if not (last_page := self._stores.fan_outs.recent(parent.id)):
             return None
         paused = (now - last_page.at).total_seconds()
@@ -282,6 +298,8 @@ class FanOut:
         """
         wanted = [number for number, each in enumerate(page.members) if each.build]
         admissions, granted, wait = self._stores.admissions, 0, math.inf
+        # Taking no tokens only reads the bucket. ``limit`` is its size, ``wait`` the seconds until
+        # it has a token, and ``reset`` the seconds until it is full.
         if wanted and (bucket := admissions.take_from_key(rate, 0)):
             available = max(0, bucket.remaining - int(bucket.limit * _SPARED))
             if taken := admissions.take_from_key(rate, min(len(wanted), available)):

@@ -46,7 +46,9 @@ class _Folder:
     error: ConfigError | InvalidNotification | None = None
     read_at: float = 0.0
     asked_for: set[str | None] = field(default_factory=set)
-    """The versions that runs have named before, which therefore cause no early read again."""
+    """The versions that runs have asked for. Any other version may come from a recent edit, so it
+    makes the worker read the folder again at once.
+    """
 
 
 class Workflows:
@@ -89,8 +91,9 @@ class Workflows:
         if last is not None and folder.error is None:
             seen.add(last.version)
             yield last
-        # Then the versions in Redis: the accepted ones that the template's history lacks, and that
-        # history from its newest version back to the oldest accepted one.
+        # Then the versions in Redis, where ``history`` lists the template's versions, newest first.
+        # Yield the accepted versions that this list lacks, and then the list itself as far as the
+        # oldest accepted version.
         if wanted := set(accepted) - seen:
             history = self._store.history(name)
             oldest = max((history.index(each) for each in wanted if each in history), default=-1)

@@ -23,7 +23,10 @@ from notify.core.directory.suppression_causes import (
     without_causes,
 )
 
-# The prefixes of the subjects' names, one for each type of subject.
+# The prefixes of the subjects' names, one for each type of subject. ``ENDPOINTS`` are a tenant's
+# webhook URLs, ``WORDING`` its custom texts, and ``FOLLOWING`` a person's subscriptions to topics.
+# ``ERASURE_MARKS`` record when an address was erased, ``PROVIDER_MODES`` what an operator has set
+# for a provider, and ``SCHEDULE_STOPS`` that a schedule was removed or paused.
 PEOPLE: Final = "person:"
 DEVICES: Final = "device:"
 SUPPRESSIONS: Final = "b:"
@@ -164,8 +167,9 @@ def fold(changes: Iterable[Change]) -> dict[str, str]:
 
 def apply_change(fields: dict[str, str], change: Change) -> dict[str, str]:
     """Returns a subject's fields after one change."""
-    # A person's new SMS number removes a WhatsApp number that was the same phone. A change that was
-    # made while Redis lacked the earlier numbers has this marker, so that it is decided here.
+    # A person's new SMS number removes a WhatsApp number that was the same phone. While Redis lacks
+    # the earlier numbers, it cannot tell whether they were the same. A change from that time has
+    # the marker ``WHATSAPP_IF_LEFT``, and the numbers are compared here instead.
     if WHATSAPP_IF_LEFT in change.unset and leaves_whatsapp(fields, change.set.get("sms")):
         change = replace(change, unset=(*change.unset, "whatsapp"))
     if change.subject.startswith(PEOPLE) and change.mode is ChangeMode.CHANGE:
@@ -201,7 +205,7 @@ def _apply(fields: dict[str, str], change: Change) -> dict[str, str]:
             return new
         case ChangeMode.FORGET:
             return {name: v for name, v in fields.items() if name.startswith(change.keep)} | new
-        case ChangeMode.SUPPRESS:  # as 0.7 and earlier releases have carried it out
+        case ChangeMode.SUPPRESS:  # from release 0.7 or earlier, which stored no causes
             # A suppression with a ``scope`` stops only some messages, so one without replaces it.
             # Otherwise only ``locked``, the time of the latest opt-out, is updated.
             if not fields or ("scope" in fields and "scope" not in new):

@@ -13,8 +13,7 @@ the field ``by``.
 
 The summary fields ``reason``, ``source``, ``by``, ``since`` and ``scope`` describe the widest
 cause, and ``locked`` is the time of the latest STOP or complaint. Releases up to 0.7 stored only
-the summary. So if the summary says anything that no cause's field says, that is read as a further
-cause.
+the summary. To keep their data, a summary that matches no cause's field is read as a further cause.
 """
 
 import re
@@ -96,8 +95,8 @@ class SuppressionCause:
     opted_out_at: datetime | None = None
     """For a STOP or a complaint, when the recipient last sent it."""
     purpose: str = ""
-    """For a STOP, the kind of messages that the receiving provider is configured to carry, if that
-    is known; see ``config.purposes``.
+    """For a STOP, the categories and applications whose messages the provider that received it is
+    configured to carry, if that is known. The module ``config.purposes`` builds this text.
     """
     origin: str = ""
     """``IMPORT``, ``EARLIER`` or empty."""
@@ -168,7 +167,8 @@ def is_opt_out(reason: str, source: str, comment: str) -> bool:
     """Whether a suppression that stops everything stands for a recipient's STOP or complaint."""
     if reason == OPTED_OUT or _STOP_OR_COMPLAINT.search(reason):
         return True
-    # Ignore the comment for these two sources, where it is the name of an API key or of a user.
+    # Ignore the comment for these two sources, because there it is the name of an API key or of a
+    # user.
     return source not in ("api", "operator") and bool(_REFUSED_BY_RECIPIENT.search(comment))
 
 
@@ -247,15 +247,18 @@ def read_causes(channel: str, fields: Mapping[str, str]) -> list[SuppressionCaus
         if name.startswith(CAUSE_PREFIX)
     ]
     locked = instant(fields["locked"]) if "locked" in fields else None
-    if locked is None:  # Releases up to 0.7 handled START by deleting "locked".
+    # Releases up to 0.7 handled START by deleting "locked", and left the causes' fields alone. So
+    # without "locked", the protected causes (such as a STOP) count as lifted.
+    if locked is None:
         causes = [each for each in causes if not each.protected]
     # A summary that matches none of the causes is a cause of its own.
     if not any(_describes(fields, each) for each in causes):
         causes.append(_described_cause(channel, fields, locked))
     if locked and not any(each.opted_out_at and each.opted_out_at >= locked for each in causes):
-        # "locked" shows an opt-out that no cause accounts for, so add one. Its time must be unique,
-        # because it identifies the suppression. Vendors report whole seconds, so the microseconds
-        # are taken from "since".
+        # "locked" shows an opt-out that no cause accounts for, so add one. The new cause's
+        # ``since`` must be unique, because that time identifies the suppression. But "locked" may
+        # be a vendor's time in whole seconds, so the microseconds are taken from the summary's
+        # "since".
         since = locked.replace(microsecond=instant(fields["since"]).microsecond)
         notes = {"reason": OPTED_OUT, "source": "notify", "comment": "", "origin": EARLIER}
         causes.append(new_cause(channel, scope="all", since=since, opted_out_at=locked, **notes))
@@ -337,7 +340,8 @@ def _fields(
     widest = causes[0]
     fields = {"recipient": recipient, "reason": widest.reason, "source": widest.source}
     fields |= {"by": comment, "since": str(micros(widest.since))}
-    # The summary of a phone number's suppression never has a scope.
+    # The summary of a phone number's suppression never has a scope. There, only the name of each
+    # cause's field has one.
     if widest.scope == "optional" and not has_phone_numbers(channel):
         fields["scope"] = widest.scope
     if opt_outs := [each.opted_out_at for each in causes if each.opted_out_at]:

@@ -37,8 +37,8 @@ _AFTER_BOUNDARY: Final = re.compile(r"(--)?[ \t]{0,200}(?:\r\n|\Z)")
 _TOKEN: Final = re.compile(r"\s*([^\s;(]*)")
 _UNENCODED: Final = ("", "7bit", "8bit", "binary")
 _MESSAGES: Final = ("message/rfc822", "message/global")
-# The limit on lines that begin like a boundary but are none. Each one takes a turn of a Python
-# loop.
+# The limit on lines that begin like a boundary but are none. Each is examined in Python, so very
+# many would make parsing slow.
 _MAX_FALSE_BOUNDARIES: Final = 1000
 
 
@@ -147,6 +147,8 @@ def parts(message: str) -> list[MimePart]:
     Raises ``InvalidNotification`` if the message exceeds a limit.
     """
     found: list[MimePart] = []
+    # ``pending`` is a stack of the parts that are still to be read. Each has its start, its end,
+    # its depth, whether it is signed, and its media type if it declares none.
     pending, header_count = [(0, len(message), 0, False, "text/plain")], 0
     while pending:
         start, end, depth, is_signed, default_type = pending.pop()

@@ -46,9 +46,11 @@ class HistoryKind(StrEnum):
     DEFERRED = "held"
     """The run, or a message, waits for the time in ``code``, such as the end of quiet hours."""
     PASSED = "passed"
-    """The channel in ``code`` could not be used."""
+    """The channel in ``code`` was passed over, because it could not be used."""
     CONDITION = "condition"
-    """Conditions have chosen a step, a digest or no digest. ``code`` has a step's channels."""
+    """The workflow's conditions have decided on a step, or on which digest the run joins, if any.
+    For a step, ``code`` has its channels.
+    """
     FALLBACK = "fallback"
     """A step did not reach the person. ``code`` has the ids of its messages."""
     REACHED = "reached"
@@ -61,6 +63,7 @@ class HistoryKind(StrEnum):
     """A broadcast has ended. ``code`` has the numbers of its runs, of the people who were excluded,
     and of its audience, such as "9,1,10".
     """
+    # Any other event, which its ``detail`` describes.
     NOTE = "note"
 
 

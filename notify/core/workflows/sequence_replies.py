@@ -107,7 +107,7 @@ def answered_step(
         return None
     # ``plan.reply`` are the words that acknowledge, and ``plan.decline`` those that decline.
     words = (*step.plan.reply, *step.plan.decline)
-    if any(is_answer(text, words) for text, _ in coded):  # its code names another sequence
+    if any(is_answer(text, words) for text, _ in coded):  # the reply names another sequence
         return None
     # Last, collect the rivals: the messages that the person could also have meant. These are the
     # last day's messages of sequences that had not ended when the latest message was sent. The
@@ -128,10 +128,10 @@ def answered_step(
 
 
 def _as_answer(answered: AnsweredStep, readings: Collection[str]) -> AnsweredStep | None:
-    """Returns the step, marked as acknowledged or declined according to the readings of a reply.
+    """Returns the step, marked as acknowledged or declined by the reply's possible texts.
 
-    Returns None if the readings mean neither or both. Only the person for whom the sequence was
-    started can decline it.
+    Returns None if those texts, the ``readings``, mean neither or both. Only the person for whom
+    the sequence was started can decline it.
     """
     plan = answered.plan
     acknowledges = any(is_answer(each, plan.reply) for each in readings)

@@ -20,9 +20,10 @@ from typing import Any, Final, Self
 from notify.core.storage.stored_values import field_values, from_known_fields
 
 MAX_STEPS: Final = 20
+# How long after the sequence's start a step may be due.
 MAX_SPAN: Final = timedelta(days=400)
 MAX_SEQUENCE_LABELS: Final = 11
-"""The most labels in a request. With those that Notify adds, a step has as many as a run may."""
+"""The most labels in a request. This leaves room for those that Notify adds to a step's run."""
 DEFAULT_GRACE: Final = timedelta(days=7)
 """How late the scheduler may still start a step that has no expiry."""
 ACKNOWLEDGE_URL: Final = "acknowledge_url"
@@ -65,6 +66,7 @@ class PlannedStep:
     expires_at: datetime | None = None
     person: str | None = None
     """The hash of the recipient's id; None for a topic."""
+    # If set, the step goes to the person whom the request has given for this role.
     role: str | None = None
     topic: str | None = None
     priority: str | None = None
@@ -97,7 +99,7 @@ class SequenceEnding:
     shows who answered. ``reply`` is a hash by which a vendor's repeat of the reply is recognized.
 
     ``while_cancelled`` marks an ending that came while a broader cancellation, such as one by
-    label, covered the sequence. Such an ending keeps the steps stopped if that cancellation is
+    label, covered the sequence. Such an ending keeps the steps stopped even if that cancellation is
     lifted, but is not confirmed to anybody.
     """
 

@@ -3,7 +3,7 @@
 A sequence is a series of timed notifications, whose steps are listed in a file of the
 configuration. Each step sends a workflow (a template for several channels) to a person or a topic.
 The *plan* records when each step is due. Each step then becomes a ``Submission``, a validated
-request that ``starting`` publishes or schedules. Nothing here contacts a server.
+request that the module ``starting`` publishes or schedules. Nothing here contacts a server.
 """
 
 from collections.abc import Iterator, Mapping
@@ -142,6 +142,8 @@ class StepBuilder:
                 "channel": PERSON,
                 "recipient": request.roles.get(step.role or "", request.person),
             }
+        # The request's addresses, language and name describe the sequence's own person, so steps to
+        # anybody else do not get them.
         if step.person == plan.person:
             own |= {name: getattr(request, name) for name in ("to", "language", "recipient_name")}
         # An overdue step was already too late when the sequence began, and is not scheduled.
@@ -159,6 +161,7 @@ class StepBuilder:
             created_at=plan.started_at,
             send_at=step.at.astimezone(UTC) if is_later else None,
             expires_at=step.expires_at,
+            # A repeat of this step is recognized by a hash of the sequence's request.
             fixed_hash=child_request_hash(plan.request_hash, id),
             **own,
         )

@@ -135,6 +135,8 @@ def _sources() -> list[Any]:
     shown = cast(reveals.letters, Text) + " shown"
     erased = cast(erasures.letters, Text) + " dead letters"
     kind = case((batches.source.startswith('{"replay"'), REPLAY_ACTION), else_="batch")
+    # A replay that already has a row in ``actions`` is left out of the batches, so that it is
+    # listed only once.
     in_console = exists().where(actions.subject == batches.name, actions.action == REPLAY_ACTION)
     return [
         select(actions.at, actions.actor, actions.action, actions.subject, actions.detail),

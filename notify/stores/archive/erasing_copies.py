@@ -1,8 +1,9 @@
 """Erases a person from other people's emails, of which they got a copy (cc or bcc).
 
-``erasing`` calls this. The archived record or dead letter of such an email belongs to its main
-recipient, so it stays, and only the person's address is removed. A record keeps an anonymous entry
-for the copy, so that a later bounce of that copy is not attributed to the main recipient.
+The module ``erasing`` calls these functions. The archived record or dead letter of such an email
+belongs to its main recipient, so it stays, and only the person's address is removed. A record keeps
+an anonymous entry for the copy, so that a later bounce of that copy is not attributed to the main
+recipient.
 
 ``keys`` are always the hashes that identify the person.
 """
@@ -81,6 +82,7 @@ def _finished(values: Mapping[str, Any]) -> str:
     message = values.get("mime")
     if isinstance(message, str):
         with suppress(InvalidNotification, UnicodeError):
+            # This only tests the headers: it raises if they are too large or are not Latin-1.
             message[: read_headers(message)[1]].encode("latin-1")
             return message
     return ""

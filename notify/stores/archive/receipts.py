@@ -4,10 +4,21 @@ A receipt reports an event such as a delivery, a bounce or a complaint. It can a
 archive has the record of its message, so every receipt is stored as a row, which stays *unmatched*
 until the record comes. An id has one record for each *generation*: each time that it was sent anew.
 
-Receipts and records are written under the same lock: ``lock_records``, or the lock of the id's
-partition if several writers divide the ids. So whichever of the two comes second finds the other,
-however many archiver processes run. If a receipt must also change something in Redis, such as
-suppressing an address, the same transaction marks it as *due*, and the archiver applies it later.
+The caller writes receipts and records under the same lock: the lock on all records, or on the id's
+partition (a group of ids) if several writers divide the ids. So whichever of the two comes second
+finds the other, however many archiver processes run. If a receipt must also change something in
+Redis, such as suppressing an address, the same transaction marks it as *due*, and the archiver
+applies it later.
+
+These names are defined in other modules:
+
+    OPEN, DISMISSED  states of a dead letter (the stored copy of a failed message): nobody has dealt
+                     with it, or an operator has decided not to send it again
+    generation_of    picks the record that a receipt is about, or None if that has no outcome yet
+    settle           returns a record with the state that its receipts give it
+    awaiting_run     the id of the workflow run that waits for a message's final receipt, or None
+    receipt.tenant   the tenant (customer organization) whose own provider account it came from
+    FIRST            the number of the first generation
 """
 
 import hashlib
@@ -101,6 +112,7 @@ def new_receipts(
 
 
 def _storable(receipt: DeliveryReceipt) -> DeliveryReceipt:
+    """Returns the receipt with its texts cleaned and cut, so that the database accepts them."""
     texts = _get_texts(receipt)
     together = "".join(filter(None, texts))
     if clean(together, _MAX_TEXT) == together:
@@ -112,8 +124,10 @@ def _storable(receipt: DeliveryReceipt) -> DeliveryReceipt:
 def _identity(receipt: DeliveryReceipt) -> str:
     """Returns the hash that all repeats of one event share. It is stored, so it must not change."""
     values = [str(each) if isinstance(each, str) else each for each in _get_identity(receipt)]
-    # Release 0.8 did not set ``unsubscribe`` on such a receipt, so the hash ignores that flag. The
-    # receipt's code still distinguishes it from other events.
+    # ``refuses_marketing`` means that the message failed because its recipient has opted out of
+    # marketing. Release 0.8 did not set ``unsubscribe`` on such a receipt, so the hash ignores that
+    # flag, and still matches what 0.8 has stored. The receipt's code still distinguishes it from
+    # other events.
     if receipt.refuses_marketing:
         receipt = replace(receipt, unsubscribe=False)
     optional = [(name, value) for name in OPTIONAL_FIELDS if (value := getattr(receipt, name))]
@@ -214,6 +228,8 @@ def _settle_all(
     ids = {} if all(each.id for each in unmatched.values()) else _ids_by_provider(known)
     found: dict[tuple[str, int], dict[str, DeliveryReceipt]] = defaultdict(dict)
     for identity, receipt in unmatched.items():
+        # ``others`` are the providers that share a vendor account with the receipt's provider. They
+        # do not apply to a receipt from a tenant's own account.
         others = () if receipt.tenant else sharing(receipt)
         named = (
             (receipt.channel, e, receipt.provider_id or "", receipt.tenant)
@@ -235,8 +251,8 @@ def _settle_all(
         after = settle(before, [*earlier, *receipts.values()])
         if after is not before:
             changed.append(after)
-        # Without ``sent_at``, no provider was known to have accepted it, so it may have a dead
-        # letter (the stored copy of a failed message).
+        # Without ``sent_at``, no provider was known to have accepted the message. It may therefore
+        # have a dead letter, although it has now been delivered.
         closes = after.state is State.DELIVERED and after.sent_at is None
         if closes:
             close_letter(connection, after)

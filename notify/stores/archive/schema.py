@@ -66,6 +66,7 @@ DEAD_LETTERS: Final = Table(
     "dead_letters",
     METADATA,
     Column("seq", SERIAL, primary_key=True, autoincrement=True),
+    # A hash that the duplicates of one letter share.
     Column("identity", _indexed_text(64), nullable=False, unique=True),
     Column("id", _indexed_text(128)),
     Column("generation", Integer, nullable=False),
@@ -86,14 +87,16 @@ DEAD_LETTERS: Final = Table(
     Column("first_queued", BigInteger),
     Column("dead_at", BigInteger, nullable=False),
     Column("archived_at", BigInteger, nullable=False),
+    # How often an identical message without an id was seen.
     Column("count", Integer, nullable=False),
     Column("state", _indexed_text(16), nullable=False),
-    # The remaining columns are derived for searching: see ``letters``.
+    # The remaining columns are derived for searching: see the package ``letters``.
     Column("code", _indexed_text()),
     Column("template", _indexed_text()),
     Column("batch", _indexed_text()),
     Column("schedule", _indexed_text()),
     Column("recipient_key", _indexed_text(32)),
+    # The case-folded text in which a text search looks.
     Column("words", Text),
     Index("dead_letters_id", "id"),
     Index("dead_letters_dead_at", "dead_at"),
@@ -333,13 +336,13 @@ USAGE_SUMS: Final = Table(
     ),
     *(Column(name, BigInteger, nullable=False) for name in ("messages", "segments", "estimated")),
 )
-# The records that were not yet sent when the counting of usage passed them. Each is counted if a
+# The records that were not yet sent when the job that counts usage read them. Each is counted if a
 # later change shows it as sent.
 USAGE_UNSENT: Final = Table(
     "usage_unsent", METADATA, Column("seq", BigInteger, primary_key=True, autoincrement=False)
 )
-# The names of all applications that the counting has known. An id's prefix counts as an application
-# in the sums only if it is such a name.
+# The names of all applications that this job has ever known. An id's prefix counts as an
+# application in the sums only if it is such a name.
 USAGE_APPLICATIONS: Final = Table(
     "usage_applications", METADATA, Column("name", Text, primary_key=True)
 )
@@ -487,7 +490,7 @@ INBOX_ITEMS: Final = Table(
     *_inbox_indexes("archived", column("archived_at").is_not(None)),
 )
 
-# The content of sent messages; ``core.lifecycle.kept_content`` explains the columns.
+# The content of sent messages; the module ``core.lifecycle.kept_content`` explains the columns.
 # ``seq`` is the time at which a row was stored, made unique. ``content`` comes last, so that SQLite
 # need not read past it.
 KEPT_CONTENT: Final = Table(
@@ -512,6 +515,7 @@ KEPT_CONTENT: Final = Table(
 )
 
 # The change log: the changes to people, suppressions and other data that Redis must not lose.
+# The table's name is narrower than its contents, which go beyond consent. The module
 # ``core.directory.changes`` explains the columns. ``seq`` comes from the row "consent" of ``meta``,
 # so it follows the order of the commits.
 CHANGE_LOG: Final = Table(
@@ -627,7 +631,7 @@ REPLAY_LETTERS: Final = Table(
 )
 
 # One row for each erasure of a person's data. ``proof`` is a slow, salted hash of who was erased,
-# so only somebody who can name the person can find the row; see ``erasing``.
+# so only somebody who can name the person can find the row; see the module ``erasing``.
 ERASURES: Final = Table(
     "erasures",
     METADATA,

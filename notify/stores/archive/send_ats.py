@@ -2,8 +2,8 @@
 
 Such a notification waits in Redis until its time comes. So that a loss of Redis can be reported, a
 summary of it is also written to the change log, which the archive keeps. The summary's key there is
-called its *subject*; ``core.lifecycle.logged_send_at`` describes its fields. ``notify recover``
-reads the summaries, and the archiver process purges those that are obsolete.
+called its *subject*; the module ``core.lifecycle.logged_send_at`` describes its fields. ``notify
+recover`` reads the summaries, and the archiver process purges those that are obsolete.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -34,6 +34,7 @@ def logged_send_ats(archive: Database) -> Iterator[dict[str, LoggedSendAt]]:
 
 def stopped_among(connection: Connection, page: Mapping[str, LoggedSendAt]) -> list[str]:
     """Returns the page's subjects whose notification was removed or whose person was erased."""
+    # ``stops`` names the other subjects in which the log would show such a removal or erasure.
     stops = {name for subject, each in page.items() for name in each.stops(subject)}
     known = {each.subject: each.fields for each in current_states(connection, stops)}
     return [subject for subject, each in page.items() if each.is_stopped(subject, known)]
@@ -52,7 +53,8 @@ def purge_stopped_send_ats(archive: Database, stop: Callable[[], bool]) -> int:
         if stopped:
             with archive.writing() as connection:
                 last_change(connection, lock=True)
-                # Check again under the lock, because an id may have been scheduled anew meanwhile.
+                # That call has locked the change log. Check again under the lock, because an id may
+                # have been scheduled anew meanwhile.
                 stopped = stopped_among(connection, _read(connection, stopped))
                 chosen = among(connection, CHANGE_LOG.c.subject, stopped)
                 connection.execute(delete(CHANGE_LOG).where(chosen))

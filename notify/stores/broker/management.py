@@ -98,6 +98,9 @@ class Management:
 
     def __init__(self, broker: BrokerSettings) -> None:
         self._vhost = quote(unquote(urlsplit(broker.urls[0]).path[1:]) or "/", safe="")
+        # The URLs (with their passwords) and the trusted certificates may come from files that are
+        # replaced at run time. ``_logins.call`` rereads those after an error, and tries once more
+        # if they have changed.
         self._logins = rotating((broker.management_url, broker.ca_file))
         self._open(self._logins.current)
 
@@ -293,6 +296,7 @@ class Management:
 
     def _request(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> "Response":
         def attempt(login: tuple[str, str | None]) -> "Response":
+            # Reconnect if the credentials have changed, or the session has reached its maximum age.
             if login != self._login or has_expired(self._opened):
                 self._session.close()
                 self._open(login)
@@ -344,6 +348,7 @@ class Management:
         }
         reason = hint.get(response.status_code, f"HTTP {response.status_code}")
         error = ManagementUnavailable(f"RabbitMQ management API at {self._base}: {reason}")
+        # Mark a refused login or a missing permission as an error that waiting will not cure.
         raise error.lasting_if(response.status_code in (401, 403))
 
 

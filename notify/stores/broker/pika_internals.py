@@ -47,7 +47,8 @@ class JoiningConnection(pika.SelectConnection):
 
     Frames are buffered while ``joining`` is set, until ``flush`` or until the buffer is full.
 
-    pika makes three system calls for each message, and each one lets another thread take the GIL.
+    Without the buffer, pika makes three system calls for each message, and each call lets another
+    thread take the GIL.
     """
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
@@ -94,6 +95,7 @@ class MessageProperties(pika.BasicProperties):
             encoded = self._table(common)
             MessageProperties._last_common = common, encoded
         encoded += self._table({key: headers[key] for key in headers if key not in common})
+        # pika encodes the properties with an empty table of headers, which is then replaced.
         pieces: list[bytes] = super().encode()
         pieces[pieces.index(_NO_HEADERS)] = _SIZE.pack(len(encoded)) + encoded
         return pieces
@@ -132,6 +134,8 @@ class TolerantProperties(pika.BasicProperties):
             flags, start = int.from_bytes(encoded[offset : offset + 2], "big"), offset + 2
             if not flags & self.FLAG_HEADERS:
                 raise
+        # Skip the two properties that precede the headers. Then let pika decode the properties
+        # without the headers, and salvage the headers separately.
         for flag in (self.FLAG_CONTENT_TYPE, self.FLAG_CONTENT_ENCODING):
             if flags & flag:
                 _, start = decode_short_string(encoded, start)
@@ -168,6 +172,7 @@ def _salvage_table(content: bytes, levels: int) -> dict[Any, Any]:
 
 def _salvage_value(encoded: bytes, offset: int, levels: int) -> tuple[Any, int]:
     kind, start = encoded[offset : offset + 1], offset + 1
+    # "F" is a table and "A" an array, the only types that can be nested.
     if kind not in (b"F", b"A"):
         return decode_value(encoded, offset)
     content, end = _sized(encoded, start)

@@ -2,7 +2,7 @@
 
 A tenant is one of the application's customers. ``PREFIX:endpoints:TENANT`` is a hash from each of
 its endpoints' ids to the endpoint as JSON. The hash is written through the change log
-(``changes``), so that it can be restored from SQL, and is deleted with its tenant.
+(the module ``changes``), so that it can be restored from SQL, and is deleted with its tenant.
 
 An endpoint is disabled while its address is on the suppression list, the list of recipients that
 must not be sent to.
@@ -28,8 +28,8 @@ _OPTIONAL: Final = ("success_codes", "url_changed_at")
 # Writes or deletes an endpoint, unless it has changed since the caller read it. Returns a result of
 # ``EndpointStore.write``, or "restoring" while Redis waits for lost data to be restored.
 # KEYS: the change log, the restore state, the tenant, and its endpoints.
-# ARGV: the change's author, the endpoint's id, the encrypted credentials that the caller has read
-# ("" for a new endpoint), and the new endpoint as JSON ("" to delete it).
+# ARGV: the change's author, the endpoint's id, the encrypted credentials (``sealed``) that the
+# caller has read ("" for a new endpoint), and the new endpoint as JSON ("" to delete it).
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + f"""

@@ -6,12 +6,13 @@ of an address, and PERSON the hash of a person's id.
 
     PREFIX:erased:HASH           the mark: the time of the latest erasure, in microseconds
     PREFIX:erasure-mark:HASH     a copy of that time in the field ``erased``, from which the SQL
-                                 archive can restore the mark; see ``expiring_subjects``
+                                 archive can restore the mark; see the module ``expiring_subjects``
     PREFIX:erasure:of:PERSON     the hashes of an erased person's addresses
     PREFIX:erasure:checked       the sequence number of the last dead letter (an archived, unsent
                                  message) that the archiver has checked against the erasures
 
-A phone number can be worked out from its hash, so the first three expire, also in the archive.
+A phone number can be worked out from its hash, so even a hash is personal data. The first three
+keys therefore expire, and so does the archive's copy.
 """
 
 from collections.abc import Collection, Iterable
@@ -46,9 +47,9 @@ end
 )
 """Lua functions for marks, which need ``EXPIRING_SUBJECT_FUNCTIONS``.
 
-A ``fact`` is the fields of a mark's copy. ``apply_mark`` writes the mark from its copy, unless the
-mark is newer. ``adopt_mark`` returns new fields for a copy that is older than its mark. ``prefix``
-ends with a colon.
+A ``fact`` is the fields of a mark's copy, and ``FACT_KEPT`` the seconds for which a mark is kept.
+``apply_mark`` writes the mark from its copy, unless the mark is newer. ``adopt_mark`` returns new
+fields for a copy that is older than its mark. ``prefix`` ends with a colon.
 """
 
 # Marks addresses as erased now, and adds them to each erased person's set of addresses.
@@ -107,7 +108,8 @@ class ErasedAddresses:
     def mark(self, keys: Collection[str], *, people: Iterable[str] = ()) -> None:
         """Records that the addresses with these hashes are erased now.
 
-        ``people`` are the hashes of the people who are erased with them, for ``former``.
+        ``people`` are the hashes of the people who are erased with these addresses. ``former``
+        later finds the addresses by such a hash.
         """
         if not keys:
             return

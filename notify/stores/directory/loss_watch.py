@@ -4,14 +4,15 @@ Without the wait, workers could send to people whose opt-outs Redis has forgotte
 process copies each change to people, suppressions and the like (the directory) into the archive, an
 SQL database that numbers the changes. Redis stores the number that it has reached, its *position*.
 The position never falls, so a worker that has seen a higher one knows of a loss. Workers check this
-in each *claim*, the Redis call that reserves a notification before a send. A Redis that has never
-had an archiver gives workers no position to remember, so nothing waits.
+in each *claim*, the Redis call that reserves a notification before a send. Until an archiver has
+run, nothing could restore a loss, so Redis gives workers no position to remember, and nothing
+waits.
 
 There are two kinds of wait. If only the position has fallen, the wait ends when the directory is
 restored. A *hold* lasts until the results of sends and the schedules are restored too. A claim
-begins a hold if Redis proves to be an older copy: its field ``counter`` has fallen, or it has the
-mark that every backup contains. ``notify recover`` ends every hold. The archiver also ends one,
-unless Redis has a backup's mark.
+begins a hold if Redis proves to be an older copy: its field ``counter``, which otherwise only
+rises, has fallen, or it has the mark (the field ``snapshot``) that every backup contains. ``notify
+recover`` ends every hold. The archiver also ends one, unless Redis has a backup's mark.
 
 The state is in the hash ``PREFIX:consent``, which has these fields:
 
@@ -21,12 +22,15 @@ The state is in the hash ``PREFIX:consent``, which has these fields:
                the restore deletes it together with ``seen`` and ``ended``
     seen       the position that the worker who noticed the loss had seen
     ended      who let notifications go out before the restore
-    version    changes with every step of an archiver, see ``stores.losses.sync``
-    recopy     set while the archive may lack what Redis has
-    records    a checkpoint of the archive's records, see ``stores.archive.records.counter``
+    version    a random value that changes with every step of an archiver, so that a step which
+               began under an older value is repeated; see ``stores.losses.sync``
+    recopy     set while the archive may lack what Redis has, until an archiver has copied it
+    records    the number of a recent change to the archive's records of notifications, by which
+               a restored archive is detected; see ``stores.archive.records.counter``
     archive    the identity of the archive that the position refers to, see ``archive_identity``
     location   where that archive was last used, see ``stores.losses.archivers``
-    counter    a number that only rises, see ``ledger.counters``
+    counter    a number that only rises, and of which the archive has a copy; see
+               ``ledger.counters``
     durable    a value that ``counter`` cannot fall below, even in a restart or failover
     snapshot   the mark of a backup, see ``stores.losses.snapshots``
     noticed    the value of ``snapshot`` for which a hold has already begun
@@ -129,7 +133,7 @@ class RestoreState:
     ended_by: str | None = None
     """Who has let notifications go out before that restore."""
     hold: str = ""
-    """Identifies the hold, once a process has begun it."""
+    """The field ``held``: the time at which the hold began, which identifies it. Empty if none."""
     is_marked: bool = False
     """Whether Redis is from a backup, and waits for ``notify recover``."""
     is_restored: bool = False
@@ -200,7 +204,7 @@ class RestoreWatch:
         return f"{self.seen}:{self._durable}"
 
     def remember_durable(self, counter: int) -> None:
-        """Remembers the highest durable counter. A lower counter in Redis later shows a loss."""
+        """Remembers the highest ``durable`` that was seen. A lower ``counter`` shows a loss."""
         self._durable = max(self._durable, counter)
 
     def remember(self, position: int, waiting: int) -> None:
@@ -249,7 +253,7 @@ class RestoreWatch:
         self._redis.run(_HOLD, [self.key], [])
 
     def end_hold(self, began: RestoreState) -> bool:
-        """Ends the hold that ``began`` describes. The wait lasts until the directory is restored.
+        """Ends the hold that ``began`` describes. Sends still wait until the directory is restored.
 
         Returns False, and changes nothing, if another hold has begun since, or if Redis has a
         backup's mark that ``began`` does not account for.

@@ -14,8 +14,8 @@ from notify.stores.ledger.base import LedgerBase
 from notify.stores.redis.connection import Command, translated
 
 _PROGRESS_KEPT: Final = 7 * 86400
-# Seconds to keep the note of a pause. A paused worker renews it every second, so only the note of a
-# dead worker expires.
+# Seconds to keep the note of a pause or of a saturated worker. A paused worker renews it every
+# second, so only the note of a dead worker expires.
 _PAUSE_KEPT: Final = 10
 LATE_RETURN: Final = timedelta(minutes=5)
 """How late a message may leave its delay queue. After a restart, RabbitMQ takes three minutes."""

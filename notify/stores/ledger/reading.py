@@ -6,7 +6,9 @@ sending. Before that, it may have a *note*, which says that the HTTP API has acc
 
 Some notifications create others, their *children*: a run (one workflow for one person) creates
 messages, and an event creates deliveries to webhooks. A record keeps its template and labels as
-short hashes, called *tags*. A *tombstone* is a finished record that was compacted, and has no tags.
+short hashes, called *tags*. A *tombstone* is a finished record that was compacted to save memory.
+It has no tags, and no Redis key of its own. On a Redis cluster, the ledger is divided into
+*partitions*, which are spread over the servers (*shards*).
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -113,6 +115,8 @@ class RecordReads(LedgerBase):
 
         Tombstones are left out, because they have no tags to judge by.
         """
+        # ``taken`` also has the tombstones. They have no key of their own, so EXISTS filters them
+        # out.
         exists = {
             id: partition.own(Command[int]("EXISTS", partition.key(id), read_only=True))
             for id in self.children(ancestor, "", ids).taken
@@ -195,6 +199,8 @@ class RecordReads(LedgerBase):
         """
         partitions, errors = self.partitions, []
         kind, _, value = selector.partition(" ")
+        # A record's key is ``n:ID``, and an application's ids begin with its name, so a key pattern
+        # finds those. For any other selector, the script compares each record's tags.
         pattern, wanted = (f"n:{value}:*", "") if kind == APPLICATION else ("n:*", tag(selector))
         for own in partitions.by_shard().values():
             try:

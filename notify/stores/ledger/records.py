@@ -1,9 +1,9 @@
 """The values that the ledger stores about a notification, and their parsers.
 
 The ledger is the state of every notification in Redis. An unfinished notification's record is a
-hash, which shrinks to one string when the notification is sent; ``scripts`` describes both forms.
-The functions here turn the Lua scripts' replies into a ``LedgerEntry``, or into the smaller
-``RecordSummary``.
+hash, which shrinks to one string when the notification is sent; the module ``scripts`` describes
+both forms. The functions here turn the Lua scripts' replies into a ``LedgerEntry``, or into the
+smaller ``RecordSummary``.
 
 A *generation* is the number of a send under one id. It starts at 1, and rises when the notification
 is sent again, as when an operator replays a dead letter. Each generation numbers its own attempts.
@@ -31,18 +31,21 @@ _RECORDS_PER_SCRIPT: Final = 200
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NextStep:
-    """The step that follows an attempt: a wait in a delay queue, or a dead letter."""
+    """The step that follows an attempt: a wait in a delay queue, or a dead letter (giving up)."""
 
     do: Literal["delay", "dead"]
     seconds: int = 0
     reason: str = ""
     detail: str = ""
     provider: str = ""
-    """The provider to retry with after an unknown outcome. Only it can recognize the duplicate."""
+    """The provider to retry with after an unknown outcome. An outcome is unknown if the provider
+    may have accepted the message, and only that provider can recognize the duplicate.
+    """
+    # Despite its name, this counts all attempts that used up no retry, such as mere waits.
     rate_limited: int = 0
     refusals: int = 0
-    """How many of the latest attempts in a row have met a rate limit. ``rate_limited`` counts all
-    attempts that used up no retry. Both are passed on in the retry's ``Envelope``.
+    """How many of the latest attempts in a row have met a rate limit. This and ``rate_limited`` are
+    passed on in the retry's ``Envelope``, the state that travels with a queued message.
     """
     held: int = 0
     """The seconds of waiting that do not count against the time allowed for retries. This becomes
@@ -62,7 +65,7 @@ class NextStep:
     @classmethod
     def from_json(cls, text: str) -> Self:
         values = json.loads(text)
-        if "rung" in values:  # the name of the delay in 0.1
+        if "rung" in values:  # release 0.1 stored ``seconds`` under this name
             values.setdefault("seconds", values["rung"])
         return from_known_fields(cls, values)
 
@@ -86,7 +89,7 @@ class HistoryEntry:
     answer: str = ""
     """The start of the provider's response, escaped and redacted."""
     event_fields: Mapping[str, Any] = field(default_factory=dict)
-    """Further keys for the entry's JSON: an event's ``stored_fields``, or a failure's ``cause``."""
+    """Further keys for the entry's JSON: the details of an event, or a failure's ``cause``."""
 
     def to_json(self) -> str:
         values = {name: getattr(self, name) for name in _ATTEMPT_FIELDS}
@@ -104,10 +107,11 @@ _encode: Final = json.JSONEncoder(ensure_ascii=False).encode
 class LedgerEntry:
     """Everything the ledger knows of one notification.
 
-    ``state`` is "sending", "waiting", "dead" or "unknown", or for a finished record "sent",
-    "routed" (it has created other notifications), "skipped" or "cancelled". ``lease_until`` is when
-    a worker's claim, its exclusive right to send, ends. ``step`` is what follows the latest
-    attempt, ``attempts`` is the history, and ``queue`` is "CHANNEL.PRIORITY".
+    ``state`` is "sending", "waiting" (for its next attempt), "dead" (given up) or "unknown" (given
+    up, but a provider may have accepted it). For a finished record it is "sent", "routed" (it has
+    created other notifications), "skipped" or "cancelled". ``lease_until`` is when a worker's
+    claim, its exclusive right to send, ends. ``step`` is what follows the latest attempt,
+    ``attempts`` is the history, and ``queue`` is "CHANNEL.PRIORITY".
     """
 
     id: str
@@ -125,16 +129,18 @@ class LedgerEntry:
     """Whether this generation sends an undelivered message again through another provider. The
     ledger forgets this once the notification is sent."""
     ended_by_recovery: bool = False
-    """Whether ``notify recover`` has written the state, and no worker has made a claim since."""
+    """Whether ``notify recover``, the command that repairs the stores after a loss of data, has
+    written the state, and no worker has made a claim since.
+    """
     repeated_at: datetime | None = None
-    """When the request of a lost notification was last repeated."""
+    """When the API last accepted a repeated request for a notification that RabbitMQ had lost."""
     lease_until: datetime | None = None
     step: NextStep | None = None
     provider: str = ""
     provider_id: str = ""
     attempts: tuple[dict[str, Any], ...] = ()
     tags: str = ""
-    """The hashes of an unsent notification's template and labels; see ``cancellations.tag``."""
+    """The hashes of an unsent notification's template and labels, by which it can be searched."""
     details: Mapping[str, Any] = field(default_factory=dict)
     """The masked ``recipient``, the ``template`` and the ``labels`` of an unsent notification."""
 
@@ -149,6 +155,7 @@ class LedgerEntry:
 
         The repeat would then be sent, or would replace a lost dead letter.
         """
+        # ``notify recover`` has no content, so it leaves a missing dead letter unpublished.
         return self.is_lost or (self.ended_by_recovery and self.unpublished)
 
     @property
@@ -309,7 +316,8 @@ class SummaryReads:
 
 def read_summary(reply: Sequence[Any]) -> RecordSummary:
     """Parses the reply of the script ``SUMMARIES`` for a record that exists."""
-    # A finished record comes as "sent" and its text, and any other as six fields of its hash.
+    # A finished record comes as the word "sent", whatever its real state, and its text. Any other
+    # comes as six fields of its hash.
     if reply[0] == "sent":
         parts = reply[1].split("|")
         generation, attempt, content_hash = parts[1:4]

@@ -105,6 +105,7 @@ class RecoverySteps(LedgerBase):
         ended = set[str]()
         for partition, own in self.partitions.group(endings, lambda e: e.record.id).items():
             commands = [_end_command(partition, each) for each in own]
+            # ``confirm`` executes the commands, and waits until Redis's replicas have them.
             self.partitions.confirm(partition, *commands)
             ended.update(e.record.id for e, done in zip(own, commands, strict=True) if done.reply)
         return ended
@@ -145,6 +146,7 @@ def _end_command(partition: Partition, final: FinalState) -> Command[int]:
     arguments = (
         # The version of the entry that was read. The script compares it with the present one.
         f"{seen.generation}|{seen.attempt}|{round(micros(seen.changed_at) / 1000)}" if seen else "",
+        # If the content's hash is not known, store one that matches any content.
         final.content_hash or scripts.ANY_CONTENT,
         final.request_hash,
         record.generation,
@@ -166,6 +168,7 @@ def _sent_parts(record: NotificationRecord) -> str:
     That is the time, followed by the provider or, if there was none, by the state and the children.
     A failure is not stored as text, and gives "".
     """
+    # The dead states are cancelled, failed and unknown.
     if record.state in DEAD_STATES:
         return ""
     time = micros(record.sent_at or record.changed_at) // 1000

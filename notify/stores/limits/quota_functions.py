@@ -1,4 +1,4 @@
-"""The Lua functions that count a provider's rolling quotas, for the scripts in ``scripts``.
+"""The Lua functions that count a provider's rolling quotas, for the module ``scripts``.
 
 A quota allows an amount in any period of a given length, such as 1,000 messages in any 24 hours.
 Sends are counted in *buckets*, each named after the time at which its sends stop counting. Those
@@ -14,9 +14,11 @@ dies, the send is taken to end when that reservation expires.
 
 from typing import Final
 
-# Needs ``scripts._PRELUDE``, which defines ``now``, ``exact``, ``keep`` and the units of time.
-# Times are microseconds. ``quota_wait`` checks for room, and ``change_quota`` adds to a bucket or
-# subtracts.
+# Needs ``scripts._PRELUDE``, which defines ``now``, the units of time, ``exact`` (formats a number
+# without rounding), and ``keep`` (makes a key live for at least a given time). Times are
+# microseconds. ``quota_bucket`` names the bucket for a send that ends at a given time, and
+# ``change_quota`` adds to a bucket or subtracts. ``quota_wait`` removes the expired buckets, and
+# then checks for room. A full quota has to wait at least until its oldest bucket expires.
 QUOTA_FUNCTIONS: Final = """
 -- ``text`` has "PERIOD:ALLOWED" for each quota, and their keys begin at KEYS[k].
 local function read_quotas(text, k)

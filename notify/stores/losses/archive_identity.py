@@ -4,12 +4,12 @@ The archive (the SQL database) numbers the changes to people, preferences and su
 Redis stores its *position*: the number up to which it has them. Each archive also has a random
 *identity*, which Redis keeps. In an archive with another identity the position means nothing, so
 Redis is restored from that archive's first change, or from the position that it had when it last
-used that archive. Sending is on *hold* meanwhile.
+used that archive. Meanwhile there is a *hold*, during which notifications wait.
 
 Neither store then has the whole history, so a *subject* (one hash in Redis, such as a person) that
 both have is merged. The archive's version counts as the newer one if it was changed after the time
-``merging``. The module ``sync`` runs that merge. The state is in these fields of the hash that
-``directory.loss_watch`` describes:
+``merging``. The module ``sync`` runs that merge. The state is in these fields of the hash that the
+module ``directory.loss_watch`` describes:
 
     position:IDENTITY   Redis's position in an archive that it used before
     changed             the time of the newest archived change that Redis has, in microseconds
@@ -31,8 +31,9 @@ def has_history(archived: Mapping[str, int]) -> bool:
 
     ``archived`` are the rows of the archive's table ``meta``.
 
-    ``LAST_CHANGE`` is the number of its last change. ``COUNTER`` is its copy of a counter in Redis,
-    which is stored once the two have been used together.
+    ``LAST_CHANGE`` is the number of the archive's last change. ``COUNTER`` is the archive's copy of
+    the counter by which a loss of data in Redis is detected. That copy exists once the archive has
+    been used with a Redis.
     """
     return bool(archived.get(LAST_CHANGE) or archived.get(COUNTER))
 
@@ -50,13 +51,15 @@ def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:
 # Saves an archive's identity in the state hash, KEYS[1]. If Redis had saved a different one, it
 # saves the old position, and requests that Redis's data be copied to the new archive. If the new
 # archive has a history, it also begins a hold and the restore from that archive. ARGV: the
-# identity, a new random version of the hash, 1 if the archive has a history, and the last change
-# number of the archive's notification records.
+# identity, a new random ``version`` of the hash (which makes an archiver's unfinished step start
+# again), 1 if the archive has a history, and the last change number of the archive's notification
+# records.
 #
 # The script uses these further fields: ``archive`` is the saved identity, ``recopy`` requests the
-# copy, and ``seen`` is the position from before the loss. ``records`` is the *checkpoint*, Redis's
-# copy of the change number of the archive's records. An archive with a lower checkpoint is taken to
-# be restored from a backup, until ``notify recover`` has run.
+# copy, and ``seen`` is the position from before the switch. ``records`` is the *checkpoint*,
+# Redis's copy of the change number of the archive's records. An archive with a lower checkpoint is
+# taken to be restored from a backup, until ``notify recover`` has run. The script sets the
+# checkpoint at least a million ahead, so that the new archive is treated in that way.
 ADOPT_ARCHIVE: Final = Script(
     WATCH_FUNCTIONS
     + """

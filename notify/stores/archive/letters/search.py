@@ -88,7 +88,8 @@ class SecretLetters:
 
     def condition(self) -> ColumnElement[bool]:
         letters = DEAD_LETTERS.c
-        # The keys are searched as text in the stored JSON. A false match merely hides one more
+        # The keys are searched as text in the stored JSON. The key "urgent" marks a message of an
+        # urgent broadcast whose size has lowered its priority. A false match merely hides one more
         # letter.
         keys = SECRET_LABEL, "urgent", *(["mime"] if self.finished_email else [])
         stored = func.coalesce(letters.notification, "")
@@ -107,9 +108,9 @@ class DeadLetterFilter:
     An empty string selects letters without a value. ``recipient`` is compared in its normalized
     form. A letter must have all ``labels``. ``up_to`` is a letter's number, and leaves out those
     archived after it. ``needs_attention`` selects the letters that nobody has dealt with yet,
-    except cancelled and suppressed ones.
-    ``except_codes`` is a tuple of error codes and a time in epoch seconds, and leaves out the
-    letters that have died with one of these codes since then.
+    except those that were held back on purpose (``INTENDED_REASONS``), such as cancelled and
+    suppressed ones. ``except_codes`` is a tuple of error codes and a time in epoch seconds, and
+    leaves out the letters that have died with one of these codes since then.
 
     ``text`` is a case-insensitive substring of subject, body, data or detail (the error's text). It
     has no index, so every letter that matches the rest is read. In the letters that ``secrets``
@@ -234,6 +235,7 @@ class Search:
             return letters[name] if usable else func.coalesce(letters[name], "")
 
         found = [
+            # ``indexed`` cleans and cuts a value in the same way as the stored ones.
             column(name, name) == indexed(value)
             for name in _EXACT_FIELDS
             if (value := getattr(wanted, name)) is not None
@@ -262,6 +264,7 @@ class Search:
         if wanted.up_to is not None:
             found.append(letters.seq + 0 <= wanted.up_to)
         if wanted.text:
+            # The column ``words`` has the letter's searchable text, case-folded.
             text = clean(wanted.text.casefold())
             found.append(_Position(letters.words, literal(text, Text)) > 0)
             if wanted.secrets:
@@ -281,6 +284,7 @@ class Search:
             for name, fields in INDEXES.items()
             if any(getattr(wanted, field) for field in fields)
         ]
+        # The conditions that no index is chosen for, such as that a field has no value.
         unindexed = [name for name in _EXACT_FIELDS if getattr(wanted, name) == ""]
         unindexed += ["needs_attention"] if wanted.needs_attention else []
         # Counting is needless if an id is given, no index fits, or there is only one condition.

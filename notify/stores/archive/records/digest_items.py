@@ -81,8 +81,8 @@ def select_links(broadcast: str) -> Select[Any]:
     No digest occurs twice, because a digest is for one person, and a broadcast has only one run for
     each person.
     """
-    # The columns are wrapped in expressions that no index fits, so a join must begin with the
-    # links.
+    # The columns are wrapped in expressions that no index fits. This makes the planner read the
+    # links first when a caller joins them with another table.
     columns = (
         func.coalesce(_RECORDS.digest, "").label("digest"),
         (_RECORDS.digest_label + 0).label("digest_label"),
@@ -119,7 +119,7 @@ def link_written(connection: Connection, records: Iterable[NotificationRecord]) 
     """Updates the links that these records affect. The caller has locked and written the records.
 
     Raises ``NeedsAllPartitions`` if the transaction has locked only some ids, and a digest has
-    dropped or moved items.
+    dropped items, or moved them to a digest that was split off from it.
     """
     ids = set[str]()
     for record in records:
@@ -146,7 +146,7 @@ def link_items(connection: Connection, query: Select[Any]) -> None:
     items = {row.seq: record_from_row(row) for row in connection.execute(query) if row.latest}
     digests = {seq: joined_digest(item.id, item.attempts) or "" for seq, item in items.items()}
     rows = []
-    while digests:  # Repeat for the items that their digest has passed on to another digest.
+    while digests:  # Repeat for the items that were moved to a split-off digest (a ``part``).
         digests = {seq: clean(id, MAX_TEXT) for seq, id in digests.items()}
         histories, parts = _histories(connection, {*digests.values()}), {}
         for seq, id in digests.items():
@@ -171,9 +171,9 @@ def _columns(
 ) -> dict[str, Any]:
     """Returns an item's link columns. ``history`` is the digest's.
 
-    They are the digest's id, the hash of the label that the digest's messages carry, the hash of
-    the label of the item's broadcast, and the channels whose messages were rendered without the
-    item.
+    They are the digest's id, the hash of the label by which the digest's messages name the digest,
+    the hash of the label of the item's broadcast, and the channels whose messages were rendered
+    without the item.
     """
     broadcast = digest and InternalLabels(item.labels).origin
     missed = {*map(message_channel, messages_without(item.id, history))}

@@ -84,6 +84,7 @@ def letter_summaries(
 def close_replayed_letters(archive: Database, records: Iterable[NotificationRecord]) -> None:
     """Marks the dead letters of these records' earlier generations as replayed."""
     letters = DEAD_LETTERS.c
+    # An ``OPEN`` letter awaits an operator, and a ``DISMISSED`` one was set aside by an operator.
     # Adding "" keeps the planner from using the index on the state instead of that on the id.
     unreplayed = (letters.state + "").in_((OPEN, DISMISSED)), letters.reason != str(Reason.CONFLICT)
     with archive.writing() as connection:

@@ -39,7 +39,7 @@ class Gap(StrEnum):
     """The cause of a gap. The values are stored, so they must not change."""
 
     EXPIRED = "expired"
-    """Records were purged before any archiver counted them, as before an upgrade."""
+    """Records were purged uncounted, for example by a release that did not yet count usage."""
     DROPPED = "dropped"
     """Redis dropped records, because the archiver was too far behind."""
     NOT_KEPT = "not_kept"
@@ -71,7 +71,8 @@ def record_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int
     # the hour between two checks.
     elif has_uncounted(meta) and checked + 2 * _RENEWED_AFTER < kept_since:
         spans[Gap.EXPIRED] = checked, kept_since
-    # Drops from before the upgrade that added usage have no known time, so they make no gap.
+    # ``checked`` is ``EPOCH`` after an upgrade from a release that did not count usage. Drops from
+    # before that upgrade have no known time, so they make no gap.
     if dropped > known and checked != EPOCH:
         spans[Gap.DROPPED] = checked, now
     with archive.writing() as connection:
@@ -82,10 +83,10 @@ def record_restore(archive: Database, now: datetime, restored_at: datetime | Non
     """Stores a gap from the time of a restored archive's backup until ``now``.
 
     Changes to records are numbered, and the archiver regularly saves the latest number as a
-    checkpoint (see ``counter``). The backup's time is estimated from the last change up to that
-    checkpoint, so call this before the checkpoint moves. If Redis was restored too, the checkpoint
-    may have moved already. ``restored_at`` then excludes the records that were written after the
-    restore.
+    checkpoint (see the module ``counter``). The backup's time is estimated from the last change up
+    to that checkpoint, so call this before the checkpoint moves. If Redis was restored too, the
+    checkpoint may have moved already. ``restored_at`` then excludes the records that were written
+    after the restore.
     """
     columns = NOTIFICATIONS.c
     with archive.writing() as connection:

@@ -51,8 +51,9 @@ class CountedArchive:
         # A heartbeat is a synthetic message that tests a queue, so a dead one is not worth keeping.
         kept = [letter for letter in letters if letter.kind is not Kind.HEARTBEAT]
         metrics.heartbeats_dropped.inc(len(letters) - len(kept))
-        # Reset the age of the oldest unstored letter: ``Redriver`` may have published the letters
-        # of a failed batch again since.
+        # ``_oldest`` feeds the metric for the age of the oldest unstored letter. Reset it even for
+        # an empty batch, which may be a failed batch whose letters ``Redriver`` has since
+        # published.
         if not kept:
             self._oldest = None
             return 0
@@ -93,10 +94,11 @@ def _log_letters(letters: Sequence[DeadLetter]) -> None:
 class Redriver:
     """Publishes a dead-lettered message again, instead of storing it, if it can still be sent.
 
-    RabbitMQ counts a delivery against every message that a dying worker held, so innocent messages
-    reach the limit together with the one that killed the worker. Each is published once more,
-    marked to be delivered in a process of its own: the innocent ones arrive, and the one that kills
-    again is archived as ``poison``.
+    RabbitMQ dead-letters a message after a limited number of deliveries. It counts a delivery
+    against every message that a dying worker held, so innocent messages reach that limit together
+    with the one that killed the worker. Each is published once more, marked to be delivered in a
+    process of its own: the innocent ones arrive, and the one that kills again is archived as
+    ``poison``.
 
     A starting RabbitMQ node runs its delay queues before it has restored all bindings, so a retry
     can be unroutable although its queue exists. Such a retry is published directly to its queue.
@@ -148,6 +150,9 @@ class Redriver:
 
 def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
     """Returns the envelope that repeats the letter's attempt, or None if it does not qualify."""
+    # Two kinds of letter qualify. One has reached the limit on deliveries, and has not yet been
+    # tried in a process of its own (the header ``ALONE``). The other is a retry that found no
+    # binding at ``RETURN_EXCHANGE``, through which messages return from the delay queues.
     routing = letter.headers.get("amqp", {})
     at_limit = letter.reason == Reason.DELIVERY_LIMIT and not letter.headers.get(ALONE)
     unbound = letter.reason == Reason.UNROUTABLE and routing.get("exchange") == RETURN_EXCHANGE
@@ -157,6 +162,7 @@ def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
         envelope = decode(letter.headers, letter.notification)
     except MessageError:
         return None
+    # A message of normal priority that was ``moved`` to a bulk queue goes back to that queue.
     in_bulk_queue = str(routing.get("routing_key")).endswith(".bulk")
     return envelope.evolve(
         generation=letter.generation,

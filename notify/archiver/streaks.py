@@ -58,7 +58,9 @@ class ReceiptResults:
     def has_work(self, poll: Poll) -> bool:
         """Whether there are changes to read or to review. May run concurrently with ``step``.
 
-        While the archive has no receipts at all, this skips the changes up to the latest.
+        ``poll`` is the archiver's latest reading of the archive, in which ``LAST_RECORD`` is the
+        number of the latest change. While the archive has no receipts at all, the changes up to
+        that one are skipped.
         """
         last = poll.archive.meta.get(LAST_RECORD, 0)
         if not poll.archive.has_receipts:
@@ -108,9 +110,9 @@ class ReceiptResults:
             if each.state == State.DELIVERED:
                 result: Success | FailureKind | None = Success(each.sent_at, each.changed_at)
             else:
-                # Look up the route's latest success among the results of receipts (hence ``True``).
-                # If that success was not merely assumed, the route's receipts do confirm
-                # deliveries.
+                # Find out whether receipts confirm deliveries on this route. They do if its latest
+                # success came from a receipt, and was not merely assumed. ``True`` selects the
+                # results of receipts, and not those of attempts to send.
                 last = successes(account).get(keys_of(route, True).route)
                 reports_deliveries = last is not None and not last.is_assumed
                 if each.state == State.UNDELIVERED:
@@ -120,7 +122,8 @@ class ReceiptResults:
                     result = _judge_silence(each, reports_deliveries, now, has_interim=has_interim)
             if isinstance(result, Success):
                 results[account].succeed(route, result, of_receipts=True)
-            # Do not count a resend: a message that has failed before may itself be at fault.
+            # Do not count a resend (a generation above 1), because a message that has failed before
+            # may itself be at fault.
             elif result and each.generation == 1:
                 results[account].fail(_failure(each, result, route))
         for account, own in results.items():
@@ -135,9 +138,12 @@ def _judge_receipt(record: Any, reports_deliveries: bool, *, is_review: bool) ->
     minute would look like a streak. A failure that blames our vendor account or sender is counted
     at once.
     """
+    # ``BLAMED`` if the receipt blames our vendor account or sender, None if it blames the recipient
+    # of a message that is not urgent, and otherwise ``UNDELIVERED``.
     evidence = evidence_of_receipt(record.reason, urgent=_is_urgent(record))
     is_assumed = has_phone_numbers(record.channel) and not reports_deliveries
     is_late = is_assumed and evidence is FailureKind.UNDELIVERED
+    # Count the failure once: at the review if it is late, and otherwise at the first reading.
     return evidence if is_late == is_review else None
 
 
@@ -146,8 +152,10 @@ def _judge_silence(
 ) -> Success | FailureKind | None:
     """Returns what a message counts as after a minute without a final receipt, or None.
 
-    A missing receipt is a failure only for an urgent message that has had an interim receipt,
-    because only that proves that the provider's receipts could reach Notify at the time.
+    On a route that reports deliveries, a missing receipt is a failure only for an urgent message
+    that has had an interim receipt, because only that proves that the provider's receipts could
+    reach Notify at the time. On other routes, a message to a phone number is assumed to have
+    arrived.
     """
     if reports_deliveries:
         return FailureKind.MISSING if has_interim and _is_urgent(record) else None
@@ -163,5 +171,6 @@ def _failure(record: Any, evidence: FailureKind, route: Route) -> Failure:
     """Builds the entry for a streak. A missing receipt counts as seen a minute after the send."""
     at, is_missing = record.sent_at, evidence is FailureKind.MISSING
     seen, code = (at + _MINUTE, "") if is_missing else (record.changed_at, record.code or "")
-    # The second ``seen`` stands in for the time of a retry, as none follows.
+    # A ``Failure`` has three times: the send, the failure, and the retry. No retry follows a
+    # receipt, so ``seen`` is given for the last two.
     return Failure(record.id, at, seen, seen, evidence, code, route, record.recipient_key)

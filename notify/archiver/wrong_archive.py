@@ -23,11 +23,12 @@ _PAUSE: Final = 0.2
 
 
 def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> list[ArchiverNote]:
-    """Returns the running archivers that use another archive.
+    """Returns the running archivers that use another archive than the configured one.
 
-    With ``copies``, archivers that use a copy of this archive count too. A killed archiver leaves
-    its note behind, and a snapshot of Redis contains old notes. This function therefore waits some
-    seconds, until each note is renewed or expires.
+    ``meta`` holds the rows of the configured archive's table ``meta``. With ``copies``, archivers
+    that use a copy of the configured archive count too. A killed archiver leaves its note behind,
+    and a snapshot of Redis contains old notes. A note alone therefore proves nothing, and this
+    function waits some seconds, until each note is renewed or expires.
     """
     # An archive's identity is a number that its copies share, and its location stands for its file
     # or database. ``read`` returns the archivers' notes, and which archive Redis belongs to.
@@ -35,8 +36,9 @@ def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> lis
     if not any(copies or each.identity != identity for each in first.notes):
         return []
     location, roll = archive_location(stores.settings.archive.url), first
-    # ``owners`` are the working archivers of the archive that Redis belongs to, if that is not this
-    # one. ``rivals`` also include those at other locations that use a copy of this one.
+    # Both methods list the notes of working archivers at other locations. ``owners`` lists those of
+    # the archive that Redis belongs to, if the configured archive has another identity. ``rivals``
+    # also lists those that use a copy of the configured archive.
     while rivals := (roll.rivals if copies else roll.owners)(identity, location):
         # A note that differs from the first reading has been renewed, so its archiver is alive.
         if live := [each for each in rivals if each not in first.notes]:
@@ -47,12 +49,14 @@ def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> lis
 
 
 def find_conflict(stores: Stores, meta: Mapping[str, int], *, copies: bool = False) -> str:
-    """Returns why this archive is not the site's, or "" if there is no conflict.
+    """Returns why the configured archive is not the site's, or "" if there is no conflict.
 
     ``meta`` holds the rows of the archive's ``meta`` table.
     """
-    # An archiver stores the row ``WAITED_FOR`` if it had to stand by because another archive was in
-    # use. That conflict can outlast the other archiver, and ``notify recover`` then has to end it.
+    # An archiver stores the row ``WAITED_FOR`` in its archive if it had to stand by because another
+    # archive was in use. ``needs_recover`` is true as long as Redis does not name the configured
+    # archive as its own. So the conflict remains after the other archiver has stopped, until an
+    # operator runs ``notify recover``.
     has_waited = WAITED_FOR in meta and stores.archivers.read().needs_recover(
         meta, archive_location(stores.settings.archive.url)
     )
@@ -81,9 +85,10 @@ def require_no_rival(stores: Stores) -> None:
 
 
 def end_waiting(stores: Stores) -> None:
-    """Clears this archive's stored conflict, so that its waiting archivers can start.
+    """Clears the configured archive's stored conflict, so that its waiting archivers can start.
 
-    The stored conflict is the row ``WAITED_FOR``; see ``find_conflict``.
+    The stored conflict is the row ``WAITED_FOR``; see ``find_conflict``. The archive's location is
+    also stored in Redis, as that of the site's archive.
     """
     stores.archivers.record_location(archive_location(stores.settings.archive.url))
     delete_meta(stores.database, WAITED_FOR)

@@ -16,6 +16,8 @@ from notify.stores.limits.streaks import Scope, Streak
 
 # At a provider that loses messages, at most one in this many notifications is a probe.
 _ONE_IN: Final = 20
+# A streak's scope is what it covers: the provider, a sender, or a sender and a destination. The
+# counts are reset beyond this many scopes, to limit their memory.
 _MOST_SCOPES: Final = 1000
 
 
@@ -30,6 +32,8 @@ class Probes:
         self._limits = limits
         self._clock = clock
         self._lock = threading.Lock()
+        # By provider and scope: when this process may next ask Redis for a probe, and how many
+        # notifications it has seen since its last probe.
         self._next: dict[tuple[str, Scope], float] = {}
         self._passed: Counter[tuple[str, Scope]] = Counter()
 

@@ -7,8 +7,19 @@ the future.
 
 The id is an idempotency key. For each accepted id, Redis keeps a *note* (an ``Admission``) with the
 request's hashes until a worker takes the notification. The same request with that id is a *repeat*,
-which succeeds without a second delivery. A different request with that id is refused. ``IdUse``
-lists what Redis can report about an id.
+which succeeds without a second delivery. A different request with that id is refused.
+
+Redis reports an id's earlier *use* as an ``IdUse``. It is ``NEW``, ``CONFLICT`` if a different
+request has the id, or else what became of the same request:
+
+- ``PENDING``: it is being published at this moment
+- ``ACCEPTED``: it is queued or scheduled
+- ``CLAIMED``: a worker has had it
+- ``CANCELLED``: it was cancelled after its acceptance
+- ``LOST``: its queued message or its schedule was lost
+- ``FAILED``, ``UNKNOWN``: ``notify recover`` has ended it in that state after a loss of data
+- ``ROUTED``: it has finished creating other notifications, as a workflow does, and one was lost
+- ``INCOMPLETE``: it has also lost such a notification, but still waits or has ended otherwise
 """
 
 import math
@@ -55,10 +66,9 @@ from notify.templates import Templates
 _REUSED: Final = "The id was used with another recipient, other content or another time"
 _IN_THE_PAST: Final = "is in the past (if you have sent this id before, look it up first)"
 _BEFORE_ANY_EXPIRY: Final = datetime.min.replace(tzinfo=UTC)
+# Maps the fields that a schedule's error may name to the request's names for them.
 _SCHEDULE_FIELDS: Final = {"at": "send_at", "expires_after": "expires_at"}
-# The uses of an id whose original request has already ended, each with the state to report. A
-# ``ROUTED`` one has finished creating other notifications, as a workflow creates messages.
-# ``FAILED`` and ``UNKNOWN`` are states that ``notify recover`` has set after a loss of data.
+# The uses of an id whose original request has already ended, each with the state to report.
 _ENDED: Final = {
     IdUse.CANCELLED: State.CANCELLED,
     IdUse.ROUTED: State.ROUTED,
@@ -118,10 +128,6 @@ class Submission:
     ``submit`` may have set ``error`` already, for a request that is invalid now but may repeat one
     that was accepted earlier: its time has passed, or its template has changed. ``notification`` is
     None if it could not be built. ``schedule`` is set if the request is for a later time.
-
-    Besides the values in this module's constants, such as ``_ENDED``, ``use`` can be ``NEW``,
-    ``CONFLICT`` (a different request has the id), ``PENDING`` (the same request is being
-    published), ``ACCEPTED`` (it is queued or scheduled) or ``CLAIMED`` (a worker has had it).
     """
 
     admission: Admission
@@ -170,6 +176,7 @@ class Submission:
             raise refusal.with_id(self.id)
         if self.use in _ENDED:
             return self.current or _ENDED[self.use]
+        # A repeat sends a lost notification anew, so the original's state is outdated.
         is_reopened = self.use is IdUse.LOST and self.current is not State.CANCELLED
         if self.current and not is_reopened:
             return self.current
@@ -239,6 +246,8 @@ def submit_authorized(
         # variables in memory.
         return Submission(admission=admission, error=error.with_id(request.id))
 
+    # Record the API key in a workflow's notification: its name keeps different applications'
+    # digests (combined messages) apart, and its rate limit paces a broadcast.
     if key and notification.kind in WORKFLOW_KINDS:
         notification = mark_application(notification, templates, key.name)
         if notification.kind is Kind.BROADCAST:
@@ -257,11 +266,14 @@ def submit_authorized(
         kept=_TEST_RETENTION if key and key.test else seconds,
     )
     is_for_later = request.send_at is not None and request.send_at > now
+    # A login code of normal priority is published as urgent. A schedule keeps the requested
+    # priority.
     published = notification if is_for_later else urgent_if_code(notification, templates)
     if published is not notification:
         admission = replace(admission, priority=published.priority)
     submission = Submission(admission=admission, notification=published)
     submission.timed = request if request.send_at else None
+    # Remember the zone's UTC offset, so that ``_with_first_instant`` can recognize a repeat.
     if request.send_at and request.zone and not request.local_time:
         submission.zone = request.zone
         offset = offset_at(request.send_at, load_zone(request.zone))
@@ -326,6 +338,7 @@ def accept(
         allowed = [each for each in new if each.error is None] + repeats
         _publish([each for each in allowed if each.schedule is None], publish)
         _schedule([each for each in allowed if each.schedule is not None], scheduler, waits)
+        # A repeat that replaces a lost schedule is settled below, like a new request.
         new += (each for each in repeats if each.use is IdUse.LOST and each.schedule is not None)
     # Mark each reserved id as accepted, or free it if its request has failed.
     admissions.settle((each.admission, each.error is None) for each in new)
@@ -387,6 +400,7 @@ def _reserve(
     """
     first: dict[str, Submission] = {}
     new, repeats, followers = [], [], []
+    # The flag says whether to reserve a new id. A failed submission's id is only looked up.
     uses = admissions.reserve([(each.admission, each.error is None) for each in submissions])
     for each, found in zip(submissions, uses, strict=True):
         use = found
@@ -411,9 +425,9 @@ def _reserve(
             continue
         elif use == IdUse.ACCEPTED:
             # Publish the repeat anyway, in case the first message was lost although its note
-            # exists. If both arrive, the worker drops the second.
-            # A scheduled one can be lost in that way only with a cluster, which has the notes while
-            # the main Redis has the schedules.
+            # exists. If both arrive, the worker drops the second. A schedule can be lost without
+            # its note only if the notes are on a Redis cluster, because schedules are on the main
+            # Redis.
             may_be_lost = each.schedule is not None and admissions.may_outlast_schedules
             if each.admission.send_at is None or may_be_lost:
                 repeats.append(each)

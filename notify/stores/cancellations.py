@@ -49,8 +49,8 @@ def known_cancellations(wanted: Collection[str], stores: Stores) -> dict[str, Ca
     for selector, (each, logged_at) in archived.items():
         if selector in found:
             # ``before`` is the cut-off time. Prefer Redis's cancellation, unless the archive's was
-            # made after that cut-off and reaches further, as when Redis was restored from a
-            # snapshot.
+            # made after Redis's cut-off and has a later cut-off. Redis's is then outdated, as after
+            # a restore from a snapshot.
             if found[selector].before < min(each.before, logged_at):
                 found[selector] = each
         elif selector not in lifted or lifted[selector] < logged_at:
@@ -98,6 +98,7 @@ def items_in(digest_id: str, stores: Stores, *, taken_out: bool = False) -> list
 
 def emptying(digest_ids: Collection[str], stores: Stores) -> dict[str, Cancellation]:
     """Returns, for each digest whose items are all cancelled, the last of these cancellations."""
+    # If every item was withdrawn from a digest, look at the withdrawn items instead.
     items = {id: items_in(id, stores) or items_in(id, stores, taken_out=True) for id in digest_ids}
     covering = iter(covering_each([*chain.from_iterable(items.values())], stores))
     found = {id: [next(covering) for _ in own] for id, own in items.items()}
@@ -112,6 +113,7 @@ def not_cancelled(
     records: Sequence[NotificationRecord], stores: Stores
 ) -> list[NotificationRecord]:
     """Returns the records that are not cancelled, either directly or with their whole digest."""
+    # For each record, the id of the digest that it is or that it is a message of, or else None.
     digests = [digest_in_family(each.id, each.labels) for each in records]
     emptied = emptying({*filter(None, digests)}, stores)
     covering = covering_each([*map(_candidate, records)], stores)

@@ -60,7 +60,9 @@ class Evaluation:
     now: datetime
     variables: Mapping[str, Any] = field(repr=False)
     digest: DigestContent | None = field(default=None, repr=False)
+    """For a digest, the items that its messages show, once ``show`` has set them."""
     has_secret_item: bool = False
+    """Whether one of those items is marked as secret."""
     left_out: Mapping[str, Reason] = field(default_factory=dict)
     """The items that the digest omits from the next step on, with the reason for each."""
     emptied: Reason | None = None
@@ -70,6 +72,7 @@ class Evaluation:
     suppressions: Mapping[tuple[str, str], Suppression | None] = field(
         default_factory=dict, repr=False
     )
+    """By channel and address, the suppression (a block, as after a bounce) that applies, if any."""
     invalid: dict[tuple[str, str], str] = field(default_factory=dict, repr=False)
     """Why the message for a channel and recipient cannot be built."""
     unfit_texts: dict[str, HistoryEvent] = field(default_factory=dict, repr=False)

@@ -1,17 +1,29 @@
 """The router: the part of a worker that takes a workflow through its steps for one person.
 
 One workflow sent to one person is called a run. A run is a queued notification, and each time it
-arrives, the router evaluates it: it reads the person and the run's progress from Redis, asks
-``routing`` what to do, and publishes the messages (email, SMS and so on) of the next step. The run
-then ends, or waits in a delay queue to see whether it must fall back to a further step.
+arrives, the router evaluates it: it reads the person and the run's progress from Redis, asks the
+module ``routing`` what to do, and publishes the messages (email, SMS and so on) of the next step.
+The run then ends, or waits in a delay queue to see whether it must fall back to a further step.
 
 An evaluation is safe to repeat at any point. A step is *fixed*, that is stored in Redis with its
 message ids and recipients, before its messages are published. The run's history names a message
 only after RabbitMQ has confirmed it. An evaluation that finds a fixed step whose messages are not
 in the history publishes them again, with the same ids.
 
-The router also evaluates digests, which combine several runs into one (see ``digests``), and
-broadcasts, which publish a run for each of many people (see ``fan_out``).
+The router also evaluates digests, which combine several runs into one (the module ``digests``), and
+broadcasts, which publish a run for each of many people (the module ``fan_out``).
+
+These values are defined elsewhere:
+
+- ``Waiting``, ``Routed``: the run is to be evaluated again later, or has taken its last step
+- ``Continuing``: a broadcast has more runs to publish
+- ``Send``, ``Ask``: ``route`` wants a step to be taken, or its condition to be evaluated first
+- ``workflow.always``: the channels that get a message whatever the steps do
+- ``state.current``: the run's latest fixed step, or None before the first
+- ``step.until``: what counts as reaching the person, such as "read"; None if the run does not wait
+- ``reach``: for each channel, the person's usable addresses, or the reason why there are none
+- ``restore.waiting``, ``restoring``: Redis has lost data, which has yet to be restored
+- ``PERSON``: the name of the channel on which runs are queued
 """
 
 import threading
@@ -228,7 +240,7 @@ class Router:
                 return missed, events
             if refusal := self._frequency.admit(evaluation, self._retention):
                 return refusal, events
-            # A digest skips the ``always`` messages, because each of its items has sent them.
+            # A digest skips the ``always`` messages, because each run in it has sent its own.
             if evaluation.run.kind is not Kind.DIGEST:
                 # A run that belongs to a sequence (a series of timed runs) waits for the earlier
                 # ones.
@@ -236,8 +248,9 @@ class Router:
                 if is_new and (held := until_its_turn(evaluation, self._stores, for_always=True)):
                     return held, events
                 self._send_always(evaluation)
-            # Let the run join a digest, or load a digest's items. None means that the steps follow.
-            # ``NO_DIGEST`` means that the conditions have chosen no digest for this run.
+            # Let the run join a digest, or load a digest's items (the runs that it combines). The
+            # result is None if the workflow's steps are to be taken now. ``NO_DIGEST`` means that
+            # the conditions have chosen no digest for this run.
             outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
             if evaluation.state.digest == NO_DIGEST:
                 _apply_lifetime(evaluation)
@@ -330,7 +343,7 @@ class Router:
             return True
 
     def _lacks_its_version(self, envelope: Envelope) -> bool:
-        """Whether a new run cannot be rendered now, and may be once its own version is stored."""
+        """Whether a new run fits no available template version, and should wait for its own."""
         run = envelope.notification
         name, version = run.template, run.template_version
         if (
@@ -374,7 +387,7 @@ class Router:
             tenant=reads.tenant,
             template=template,
             workflow=workflow,
-            # ``template`` is the newest version, and this is the one that validated the run.
+            # The version against which the run was validated. ``template`` is the newest one.
             accepted=[run.template_version],
             category=categories.get(workflow.category),
             # A category that the current files no longer name for this workflow counts as optional,
@@ -409,6 +422,7 @@ class Router:
         if has_content and not lacks_tested_variables(evaluation, fitting):
             return False
         evaluation.steps_version = fitting
+        # The newest category, quiet hours and frequency limit (``at_most``) still apply.
         kept = {"category": newest.category, "quiet": newest.quiet, "at_most": newest.at_most}
         evaluation.workflow = require_workflow(fitting).model_copy(update=kept)
         return True
@@ -417,6 +431,7 @@ class Router:
         person, channels = evaluation.person, evaluation.workflow.channels
         addresses = [(channel, each) for channel in channels for each in person.recipients(channel)]
         found = self._suppressions.in_force(addresses) if addresses else []
+        # Ignore the causes of a suppression, such as a STOP reply, that concern only other tenants.
         own = (each and each.for_tenant(evaluation.run.tenant) for each in found)
         evaluation.suppressions = dict(zip(addresses, own, strict=True))
 
@@ -509,7 +524,9 @@ class Router:
                 self._fix(evaluation, step=step)
                 if evaluation.state.current == step:
                     self._publish_step(evaluation, step, built)
-                else:  # a receipt has just arrived, or an earlier try has fixed the step
+                else:
+                    # Redis has not stored this step: an earlier step has just reached the person,
+                    # or an earlier try has fixed the step. Decide again from the stored state.
                     evaluation.answers.clear()
                     evaluation.condition_errors.clear()
                     (states, flooded), reach = self._resume(evaluation), self._reach(evaluation)
@@ -528,19 +545,23 @@ class Router:
         if step is None or step.until is None:
             return {}, False
         run = evaluation.run
+        # ``own`` has the Redis records of the step's messages. ``taken`` are the ids that an
+        # unrelated notification has used, so that the step's message cannot be sent under them.
         own, taken = self._ledger.children(run.id, run.content_hash, step.messages)
         states = dict.fromkeys(taken, State.FAILED)
         for id, record in own.items():
             state = derive_state(StatusEvidence(ledger=record.progress))
+            # A message is abandoned if its worker has let the lock expire, probably by dying.
             abandoned = record.lease_until is not None and record.lease_until < evaluation.now
             # A message that RabbitMQ seems to have lost counts as waiting until the step ends,
             # because it may still turn up, or be published again if the run is resubmitted.
             step_end = (step.ends_at or 0) + CLOCK_TOLERANCE
             may_return = record.is_lost and evaluation.now.timestamp() < step_end
             states[id] = State.WAITING if abandoned or may_return or state is None else state
-        # Search all attempts, so that a message still counts as stopped by the limit after an
-        # operator has sent it again. Such a message does not expire with its step, so a fallback
-        # could duplicate it.
+        # An attempt has the code ``FLOOD`` if the limit on messages to one recipient has stopped
+        # it. Search all attempts, so that a message still counts as stopped after an operator has
+        # sent it again. That resent message does not expire with its step, so a fallback could
+        # duplicate it.
         return states, any(e.get("code") == FLOOD for each in own.values() for e in each.attempts)
 
     def _is_unlisted(self, evaluation: Evaluation) -> bool:
@@ -567,8 +588,11 @@ class Router:
             )
             for channel in evaluation.workflow.channels
         }
+        # Rule out WhatsApp if its number may be outdated, and a marketing SMS after an opt-out of
+        # marketing on WhatsApp.
         if "whatsapp" in reach and "sms" in reach:
             reach |= phone_obstacles(evaluation, reach)
+        # Rule out the channels whose step has a false condition, or that the run does not list.
         if evaluation.workflow.conditional or evaluation.run.channels:
             reach |= exclusions(evaluation)
         return reach
@@ -636,6 +660,7 @@ class Router:
         started = f"workflow {evaluation.template.name}{language}"
         evaluation.record(HistoryEvent(HistoryKind.STARTED, started, step.language or ""))
         evaluation.record(*step.history, *events)
+        # Record for which messages the default texts have replaced the tenant's own wording.
         evaluation.record(*filter(None, map(evaluation.unfit_texts.get, step.messages)))
 
     def _publish(self, notifications: Iterable[Notification], moved: bool = False) -> None:
@@ -660,8 +685,9 @@ def _message_events(step: FixedStep) -> list[HistoryEvent]:
 def _apply_lifetime(evaluation: Evaluation) -> None:
     """Sets a run's ``expires_at`` from the template's lifetime, if the run has none yet.
 
-    It is normally set when the run is accepted. That is not so for a run that has a ``local_time``,
-    has come over AMQP, or turns out to join none of its workflow's digests.
+    ``expires_at`` is normally set when the run is accepted. That is not so for a run that has a
+    ``local_time`` (a send time in the person's zone), has come over AMQP, or turns out to join none
+    of its workflow's digests.
     """
     run, lifetime = evaluation.run, evaluation.template.lifetime
     if lifetime is None or run.expires_at:

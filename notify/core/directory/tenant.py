@@ -16,8 +16,8 @@ from notify.core.fields.recipient_syntax import person_id_text, url_problem
 from notify.core.outcomes import PermanentFailure, Reason, Skipped
 from notify.errors import InvalidNotification
 
-# These characters are safe in a URL's path. There is no colon, which separates the parts of the
-# field that holds a person's choice for the tenant.
+# These characters are safe in a URL's path. A colon is not allowed, because the id is stored inside
+# colon-separated names, those of a person's preferences for the tenant.
 TENANT_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 TENANT_FIELDS: Final = (
     *("name", "logo_url", "color", "properties"),
@@ -72,7 +72,7 @@ class Tenant:
         return self.deleted_at is not None and created_at <= self.deleted_at
 
     def switches_off(self, category: str, channel: str) -> bool:
-        """Whether the category is off by default for this tenant."""
+        """Whether the category is off by default on this channel. "*" stands for any channel."""
         defaults = self.preferences.get(category, {})
         return defaults.get(channel, defaults.get("*")) is False
 

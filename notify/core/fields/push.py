@@ -23,7 +23,8 @@ _LINK_START: Final = re.compile(r"https?://[^/?#]|/(?!/)|(?!https?:)[a-z][a-z0-9
 # An application that opens one of these would run code or read local files.
 _UNSAFE_SCHEME: Final = re.compile(r"(?:javascript|vbscript|data|blob|file|filesystem):", re.I)
 _NOT_IN_LINK: Final = frozenset(f"{INVISIBLE}\\")
-# FCM and APNs use these keys themselves, and "link" carries the notification's link.
+# The push services of Google (FCM) and Apple (APNs) use these keys themselves, and "link" carries
+# the notification's link.
 _RESERVED_KEY: Final = re.compile(r"aps|link|from|message_type|(?:google|gcm)\..*", re.S)
 
 
@@ -40,7 +41,10 @@ def link_problem(link: str) -> str | None:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PushContent:
-    """The content of a push notification, as a device receives it."""
+    """The content of a push notification, as a device receives it.
+
+    A newer notification with the same ``collapse_key`` replaces this one.
+    """
 
     title: str | None
     body: str | None

@@ -36,7 +36,8 @@ def trim(text: str) -> str:
 def _invisible_problem(text: str, joiners_from: int = 0) -> str | None:
     """Names the first invisible character in an address or URL, and its position.
 
-    Joiners are allowed from index ``joiners_from`` on.
+    The zero-width joiner and non-joiner, which some scripts need, are allowed from index
+    ``joiners_from`` on.
     """
     for found in _INVISIBLE_SIGN.finditer(text):
         if found[0] not in _JOINERS or found.start() < joiners_from:
@@ -156,6 +157,9 @@ def _may_be_two(plain: str) -> bool:
 
     0170 1234567/8 are two numbers. 0170/1234567 is one, because the slash follows an area code.
     """
+    # Count the digits on each side of every separator, without the country code, which is taken to
+    # have two digits. A slash is suspect after more digits than an area code has, or before very
+    # few. Any separator is suspect between a whole number and another that begins with 0.
     country = 2 if "+" in plain else 4 if plain.startswith("00") else 0
     for gap in re.finditer("[^0-9+]+", plain):
         before = sum(map(str.isdigit, plain[: gap.start()])) - country
@@ -288,6 +292,7 @@ def url_problem(recipient: str) -> str | None:
 
 def unsubscribe_problem(url: str) -> str | None:
     """Returns the validation error for an unsubscribe URL (RFC 8058), or None."""
+    # In an email header, "=?" would begin an encoded word (RFC 2047).
     if len(url) > _MAX_HEADER_URL or not _HEADER_URL.fullmatch(url) or "=?" in url:
         return (
             f"must be an https URL of at most {_MAX_HEADER_URL} characters, percent-encoded,"
@@ -300,7 +305,7 @@ def unsubscribe_problem(url: str) -> str | None:
 
 MAX_PERSON_ID: Final = 128
 _EARLIER_PERSON_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|+=~-]{0,127}")
-# With line separators, and the controls that reorder the text around them.
+# Control characters, including line separators and the marks that reorder the text around them.
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
 # Variation selectors and tags are invisible, but part of the emoji or ideograph before them.
@@ -318,7 +323,8 @@ def person_id_problem(id: str) -> str | None:
             return "must be a person's id without control characters or line breaks"
         if _SURROGATE.search(id):
             return "must be a person's id in valid Unicode, without an unpaired surrogate"
-    # Such an id looks like that of another person, and would be taken for it after trimming.
+    # An id with an invisible character at either end looks like another person's id, and would be
+    # taken for that id after trimming.
     if trim(id) != id and trim(stem := _MODIFIERS.sub("", id)) != stem:
         return "must be a person's id without a space or an invisible character at either end"
     return None

@@ -2,8 +2,8 @@
 
 A sequence is a series of timed notifications, such as reminders, which a recipient can end by
 answering. That ending is written to the change log, a stream in Redis. The archiver process moves
-the log's changes to SQL, and in the same transaction it adds the webhook to the outbox of
-callbacks.
+the log's changes to SQL, and in the same transaction it adds the callback (a webhook to the
+application) to the outbox, a table of callbacks that are published from there.
 
 Other rows of the outbox are deleted with the record of their notification. A sequence has no
 record, so its rows have ids that no notification can have, and are purged here.
@@ -33,8 +33,9 @@ _PAGE: Final = 500
 # came by a reply. The field "plan" has the sequence's id, steps and callback.
 _FIELDS: Final = ("acknowledged", "cancelled")
 # If the archive lacks changes that Redis has, the stored sequences are copied into the change log
-# again. An ending that is older than this when it is logged has been reported already. It is not
-# reported again, because Redis may no longer recognize that callback as a duplicate.
+# again. An ending that is logged more than a day after it happened is taken for such a copy, whose
+# callback was sent already. It is not reported again, because Redis may no longer recognize the
+# second callback as a duplicate.
 _COPIES_REPORTED_FOR: Final = timedelta(days=1)
 
 
@@ -43,9 +44,11 @@ def insert_acknowledgements(
 ) -> None:
     """Stores a webhook for each sequence that these changes acknowledge or decline.
 
-    Only events that the callback subscribes to are stored. Call this before the changes are saved,
-    because changes that the archive has are skipped.
+    ``plan.callback`` names one of the configured callbacks, and only the events that it subscribes
+    to are stored. Call this before the changes are saved, because changes that the archive has are
+    skipped.
     """
+    # A sequence is not a notification, so ``generation`` and ``channel`` have fixed values.
     rows = [
         {
             "id": _PREFIX + sequence_key(plan.id),
@@ -85,6 +88,7 @@ def _new_endings(
         # An ending that was there before is not new, unless it belonged to another plan.
         reported = before if before.get("plan") == after["plan"] else {}
         new = (None if each in reported else change.set.get(each) for each in _FIELDS)
+        # Build the plan with only the new endings, so that the others are None.
         plan = SequencePlan.from_json(after["plan"], *new)
         # ``while_cancelled`` marks an answer that came while a broader cancellation, such as one by
         # label, covered the sequence. Such an answer is not reported.

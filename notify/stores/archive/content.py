@@ -2,8 +2,8 @@
 
 A notification's *record* in the archive has only its outcome. If a site also keeps the content, the
 archiver process stores a compressed *copy* of each sent message here. Copies are deleted when they
-expire, when the table exceeds its size limit, or when their person is erased. Addresses and people
-are identified by hashes, which are called keys.
+expire, when the table exceeds its size limit, or when their recipient's data is erased. Addresses
+and people are identified by hashes, which are called keys.
 
 A row of the table ``meta`` has the total size of the copies. Every writer locks that row first, so
 only one writes at a time.
@@ -44,8 +44,9 @@ _SIZE: Final = select(META.c.value).where(META.c.name == _SIZE_ROW)
 class ContentHead(NamedTuple):
     """A stored copy without its content: its number, and the hashes of whom it was sent to.
 
-    ``others`` are an email's further addressees. The number ``seq`` is also the approximate time at
-    which the copy was stored, in microseconds.
+    ``others`` are an email's further addressees. ``created_at`` is when the notification was
+    created. The number ``seq`` is also the approximate time at which the copy was stored, in
+    microseconds.
     """
 
     seq: int

@@ -3,7 +3,7 @@
 py-amqp has no public way to pass a TLS context, to read or write several frames with one system
 call, or to survive a message property that it cannot decode. Workers need these for security, speed
 and robustness, so the code here uses py-amqp's TLS socket, read buffer, frames and property
-decoders directly. ``kombu_internals`` plugs it into Celery's connections.
+decoders directly. The module ``kombu_internals`` plugs this code into Celery's connections.
 """
 
 import ssl
@@ -105,6 +105,9 @@ def _deliver_whole(connection: Any, transport: Any) -> bool:
         kind, number, size, *method, tag_length = _read_method_start(data)
         if kind != _METHOD_FRAME or tuple(method) != Basic.Deliver:
             return False
+        # A frame has a start of 7 bytes, its payload, and an end marker. ``header`` and ``body``
+        # are the offsets of the end markers before those frames, and ``end`` that of the last one.
+        # Check that the three frames are whole, and belong to the same channel.
         header = size + 7
         last, kind, same, size, class_id, body_size = _read_header_start(data, header)
         body = header + size + 8
@@ -113,6 +116,7 @@ def _deliver_whole(connection: Any, transport: Any) -> bool:
         body_start = _FRAME_END, _BODY_FRAME, number, body_size
         if found != (_FRAME_END, _HEADER_FRAME, number, Basic.CLASS_ID, body_start, _FRAME_END):
             return False
+        # Read the method's arguments. The consumer tag begins at offset 12.
         at = 12 + tag_length
         tag, flags, length = _read_delivery_tag(data, at)
         key = at + 10 + length
@@ -170,6 +174,7 @@ def _read_with_headers(content: bytes, offset: int) -> tuple[dict[str, Any], int
 
     py-amqp's own decoder would take a tenth of the time that a worker spends on a message.
     """
+    # Skip the two bytes of flags and the two short strings, to reach the table of headers.
     table = offset + 3 + content[offset + 2]
     table += 1 + content[table]
     at = table + 4
@@ -177,6 +182,7 @@ def _read_with_headers(content: bytes, offset: int) -> tuple[dict[str, Any], int
     own = content.find(_FIRST_OWN_HEADER, at, min(end, at + _MAX_COMMON_SIZE))
     common = _read_common_headers(content[at:own]) if own > at else None
     headers, at = _read_headers(content, at if common is None else own, end)
+    # Let py-amqp decode the other properties, from a copy without the headers and their flag.
     others = bytes([content[offset] ^ _HEADERS]) + content[offset + 1 : table] + content[at:]
     properties, length = decode_properties_basic(others, 0)
     properties["application_headers"] = common | headers if common else headers

@@ -89,8 +89,9 @@ def resume_mark(prefix: str, key: str, receiver: Receiver, providers: Sequence[A
 def reply_marks(prefix: str, key: str, reply: Reply, providers: Sequence[AnyProvider]) -> list[str]:
     """Returns the keys of the marks that ``carry_out`` needs for a reply.
 
-    The first says whether this reply was handled already. The others have the time of the latest
-    START, or of the latest resume if the reply is about marketing.
+    The first says whether this reply was handled already; the provider's repeats of a reply have
+    the same ``reply.identity``. The others have the time of the latest START, or of the latest
+    resume if the reply is about marketing.
     """
     done = f"{prefix}:reply:{key}:{reply.identity}"
     receiver = Receiver(reply.provider, reply.tenant)
@@ -133,12 +134,15 @@ def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionE
             tenant=reply.tenant or "",
         )
         if not is_outdated(stop, edit.marks[starts[-1]]):
+            # ``reply.sender`` is the number that replied, which the suppression stores as its
+            # address.
             edit.add(as_received(stop, providers), reply.sender, comment)
         return bool(edit.changes)
     # A START or a resume records its time in the marks, and lifts the causes that it undoes.
     for each in starts:
         edit.marks[each] = str(max(micros(reply.at), int(edit.marks[each] or 0)))
     lifted = (each for each in edit.causes if _is_lifted_by(reply, each, providers))
+    # The second argument is the author that the history of the suppression shows for the change.
     return edit.lift(lifted, f"recipient ({'resume' if reply.marketing else 'START'})")
 
 
@@ -146,7 +150,7 @@ def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | Non
     """Makes the STOPs that release 0.7 or earlier stored apply only to their own channel.
 
     See ``EARLIER_STOPS_OF``. If ``before`` is given, only STOPs sent before that time are changed.
-    Returns whether there were any.
+    Returns whether any STOP was changed. ``by`` is the author that the history shows.
     """
     earlier = [
         each
@@ -154,7 +158,8 @@ def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | Non
         if each.is_earlier_stop and not (before and (each.opted_out_at or each.since) >= before)
     ]
     # Only a cause's ``origin`` shows that such a release has stored it. Replace each with a copy
-    # that has no origin, and keep the suppression's address and comment (``by``).
+    # that has no origin, and keep the suppression's address and comment. The comment's stored field
+    # is named "by", and is unrelated to the argument ``by``.
     for each in earlier:
         edit.add(replace(each, origin=""), edit.fields["recipient"], edit.fields["by"])
     return edit.lift(earlier, by)
@@ -164,8 +169,8 @@ def covers_own_message(stops: Sequence[SuppressionCause], senders: Sequence[AnyP
     """Whether one of the STOPs was sent to one of ``senders``, or to a provider of equal purpose.
 
     ``senders`` are the providers that may send a notification. If the result is true, the
-    notification is blocked even if the STOP's scope would spare it. A STOP to a tenant counts only
-    for providers at which tenants have accounts.
+    notification is blocked even if the STOP's scope would spare it. A STOP that was sent to a
+    tenant counts only for the providers at which tenants have accounts.
     """
     return any(
         provider.name == stop.source or purpose_name(provider) == stop.purpose
@@ -178,13 +183,16 @@ def covers_own_message(stops: Sequence[SuppressionCause], senders: Sequence[AnyP
 def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[AnyProvider]) -> bool:
     """Whether a START or resume lifts this cause."""
     kind = CauseKind.MARKETING if start.marketing else CauseKind.STOP
+    # Only an earlier opt-out of the matching kind, sent to the same tenant, can be lifted.
     if cause.kind is not kind or not cause.opted_out_at or cause.opted_out_at >= start.at:
         return False
     if cause.tenant != (start.tenant or ""):
         return False
     if start.tenant == "":  # No tenant has the number, so only the same provider's STOP counts.
         return cause.source == start.provider
-    if start.marketing:  # The person may have resumed only the messages of another business.
+    # A resume lifts only an opt-out at the same vendor account, because the person may have resumed
+    # another business's messages. It also lifts one whose provider is no longer configured.
+    if start.marketing:
         is_same = _vendor_account(cause.source, providers) == _vendor_account(
             start.provider, providers
         )

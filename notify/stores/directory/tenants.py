@@ -2,11 +2,11 @@
 
     PREFIX:tenant:ID   a hash with ``settings`` (JSON) while the tenant exists, ``deleted`` (the
                        time of its latest deletion, in microseconds), and a field for each of the
-                       tenant's own accounts at providers, which ``accounts`` writes
+                       tenant's own accounts at providers, see the module ``accounts``
     PREFIX:tenants     a sorted set of the ids of the existing tenants, for paged lists
 
-The hash is written through the change log (``changes``), which is copied to SQL so that tenants can
-be restored after Redis has lost data. The sorted set is derived from the hashes.
+The hash is written through the change log (the module ``changes``), which is copied to SQL so that
+tenants can be restored after Redis has lost data. The sorted set is derived from the hashes.
 """
 
 import json
@@ -166,7 +166,7 @@ class TenantStore:
 
 
 def health_key(prefix: str, id: str) -> str:
-    """Returns the key of the health of a tenant's accounts; see ``accounts``."""
+    """Returns the key of the health of a tenant's accounts; see the module ``accounts``."""
     return f"{prefix}:account-health:{id}"
 
 

@@ -8,10 +8,11 @@ subscription in epoch microseconds.
     PREFIX:topics-of:PERSON   a sorted set of the same topics, for paged lists
     PREFIX:topic:TOPIC        a sorted set with "PERSON TIME ID" for each subscriber
 
-Every write to the hash is also added to the change log (``changes``), which is copied to SQL so
-that the hash can be restored. The two sets are derived from the hash, and are in lexical order.
-PERSON is therefore a paging cursor that survives any change. And since all topics list people in
-the same order, merging their pages removes duplicates without remembering who has been seen.
+Every write to the hash is also added to the change log (the module ``changes``), which is copied to
+SQL so that the hash can be restored. The two sets are derived from the hash, and are in lexical
+order. PERSON is therefore a paging cursor that survives any change. And since all topics list
+people in the same order, merging their pages removes duplicates without remembering who has been
+seen.
 """
 
 import time
@@ -59,16 +60,22 @@ local function index_subscriptions(prefix, person)
   end
 end
 """
-"""Lua functions that update the two sorted sets. They need ``CHANGE_FUNCTIONS``."""
+"""Lua functions that update the two sorted sets. They need ``CHANGE_FUNCTIONS``.
+
+"!" sorts right after the space, so "PERSON!" is a bound just past that person's entry in a topic.
+"""
 
 # The start of both scripts. KEYS: the change log. ARGV: the prefix and the change's author.
+# ``CHANGE_FUNCTIONS`` defines ``change``, which sets and deletes fields of a hash and logs that,
+# and ``forget``, which deletes a hash and has its history deleted from SQL.
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + TOPIC_INDEX_FUNCTIONS
     + f"local log, prefix, by, PEOPLE = KEYS[1], ARGV[1] .. ':', ARGV[2], '{PEOPLE}'"
 )
 # Subscribes and unsubscribes people, and returns how many subscriptions were added and removed. A
-# subscription from before the person's erasure is replaced as if it did not exist.
+# subscription from before the person's data was last erased (the time ``erased`` in the person's
+# hash) is replaced as if it did not exist.
 # Further ARGV: the caller's time; then for each change a topic, a person's hash, and the person's
 # id, or "" to unsubscribe.
 _CHANGE: Final = Script(

@@ -96,8 +96,8 @@ class Partition:
         """Returns the counts of steps from before recent gaps in the replies, and the latest count.
 
         Each count comes with its age in milliseconds. After a restart of Redis, one of them is the
-        last count that this process saw on the former server. ``worker_notes`` uses it to detect
-        lost claims.
+        last count that this process saw on the former server. The module ``worker_notes`` uses that
+        count to detect lost claims.
         """
         seen = [*self._before_gaps.copy(), (self.steps_seen, self._seen_at)]
         now = time.monotonic()
@@ -114,8 +114,8 @@ class Partitions:
 
     Thread-safe. Methods raise ``LedgerUnavailable``, which for a shard is ``ShardUnavailable``.
     With ``at_home``, the main Redis is the only partition even if there is a cluster. The first use
-    of a cluster fails if the ledger is still on the main Redis or is being moved. ``moving`` skips
-    that check, for the move itself.
+    of a cluster fails if the ledger is still on the main Redis or is being moved. The argument
+    ``moving`` skips that check, for the move itself.
 
     ``replicas`` is the number of replicas that must acknowledge a write in ``replicate`` and
     ``confirm``. None means one, if the server has any.
@@ -145,7 +145,7 @@ class Partitions:
         return self.all[partition_of(id)] if self.cluster else self.home
 
     def of_hash(self, id_hash: bytes) -> Partition:
-        """Returns an id's partition from the id's shortened hash, as ``tombstones`` stores it."""
+        """Returns an id's partition from its shortened hash, which compacted records have."""
         return self.all[partition_of_hash(id_hash)] if self.cluster else self.home
 
     def group(

@@ -17,8 +17,8 @@ hash is deleted when the run ends normally, and expires if the run fails:
     ended        "1" if the run has ended after a fallback, which is a step that follows another
 
 The fields for receipts and reads are called *marks*. A fallback's message may still wait after its
-run has ended, and is dropped if an earlier step reaches the person meanwhile. So such a run keeps
-its marks for up to a day, without its steps and their addresses.
+run has ended, and is dropped if an earlier step reaches the person meanwhile. Only the marks show
+that, so such a run keeps them for up to a day, without its steps and their addresses.
 """
 
 import json
@@ -46,7 +46,7 @@ _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 #
 # The record is a hash while the run is unfinished, with its state, generation and attempt in the
 # fields ``s``, ``g`` and ``a``. The state is "sending" while a worker has a claim. The record
-# becomes a string when the run has ended, which is what this and the next two scripts test for.
+# becomes a string when the run has ended, so this script and the next two test its type.
 #
 # KEYS: the hash, and the run's record in the ledger.
 # ARGV: seconds to keep the hash; the claim, as "GENERATION.ATTEMPT"; the number of marks to check;
@@ -259,8 +259,8 @@ class Runs:
     def delete_command(self, run_id: str, *, keep_marks: bool = False) -> Command[int]:
         """Returns the command that deletes a run's hash, provided that the run has ended.
 
-        It is meant for the round trip that ends the run. With ``keep_marks``, only the steps are
-        deleted, and the hash goes on recording receipts and reads.
+        The command is meant for the round trip that ends the run. With ``keep_marks``, only the
+        steps are deleted, and the hash goes on recording receipts and reads.
         """
         partition = self._partitions.of(run_id)
         keys = _key(partition, run_id), partition.key(run_id)

@@ -10,8 +10,8 @@ a new *generation*, which is another send under the same id.
                           ▲   └───RECORD─► waiting, dead or unknown, with an unpublished next step
                           └─CLAIM─ waiting ◄─REPLAY─ dead or unknown ─CONFIRM_DELIVERY─► sent
 
-``notify recover`` ends the records whose messages RabbitMQ has lost; see ``recovery``. CLAIM
-reopens a record that is dead with the reason "lost".
+``notify recover`` ends the records whose messages RabbitMQ has lost; see the module ``recovery``.
+CLAIM reopens a record that is dead with the reason "lost".
 
 Until its notification is sent, a record is a hash with the fields of ``RecordField``. After that
 it shrinks to one string, from which empty trailing parts may be omitted:
@@ -23,21 +23,30 @@ notifications, as a workflow does. Its record shrinks to the same string, with "
 "=skipped" in place of the provider. The scripts treat it as sent, so no copy or replay follows it.
 If it is withdrawn from a digest (a combined message), "=routed" changes to "=cancelled".
 
-Later, the string may be compacted to a *tombstone* (see ``tombstones``), which the scripts read as
-a string with fewer parts.
+Later, the string may be compacted to a *tombstone* (see the module ``tombstones``), which the
+scripts read as a string with fewer parts.
 
 The *marker* is a hash that detects lost keys, as after a flush or a failover to a replica that
 lagged. Every script call that writes claims or outcomes increments the marker's count of *steps*.
 Each process passes in the highest count that it has seen, so a lower count in Redis means that
 writes were lost. A restart or a failover can also lose writes that no living process has seen;
-``worker_notes`` explains when CLAIM must assume that.
+the module ``worker_notes`` explains when CLAIM must assume such a loss.
 
-Each of the ``partitions`` has its own marker, and its own stream of results for the SQL archive.
-The last scripts serve the HTTP API, which stores a *note* of an accepted notification until its
-claim.
+The ledger is divided into partitions by id. Each has its own marker, and its own stream of results
+for the SQL archive. The last scripts serve the HTTP API, which stores a *note* of an accepted
+notification until its claim.
 
 Unless a comment lists other keys, a script's keys are the record and the marker. Times are in
 milliseconds, by the Redis server's clock.
+
+Other terms:
+
+- *unknown*: the state of a notification that may or may not have been sent, as when its worker died
+- *content hash*: a hash of the message, which tells a duplicate from other content with that id
+- *request hash*: a hash of the request before rendering, which an edit of the template leaves alone
+- *second try*: a resend through another provider, after a report that a message was undelivered
+- *directory*: the people, opt-outs and tenants in Redis. Its *change log* is copied to the archive.
+- *on hold*: Redis has lost data of the directory, and sending waits until that is restored
 """
 
 from enum import StrEnum
@@ -51,7 +60,7 @@ from notify.stores.redis.commands import GroupScript, Script
 STREAM: Final = "records"
 """The key, without the prefix, of the stream that the archiver reads."""
 WORKERS: Final = "workers"
-"""The key, without the prefix, of the hash of ``worker_notes``."""
+"""The key, without the prefix, of the hash in which workers register."""
 CLOSED: Final = "="
 """The prefix of a state, as in "=routed", that replaces the provider in a finished record."""
 ANY_CONTENT: Final = "0" * 32
@@ -88,7 +97,9 @@ class RecordField(StrEnum):
     HISTORY_LENGTH = "hn"
     WORKER_DEATHS = "wd"  # the number of attempts during which a worker died
     REPORTED = "r"  # the last generation that was added to the stream as waiting
-    RECOVERED = "v"  # "1" if ``notify recover`` has ended it; a repeat is dated to FIRST_QUEUED
+    # "1" if ``notify recover`` has ended the record. A repeat of the request must then carry the
+    # original's time, FIRST_QUEUED.
+    RECOVERED = "v"
     REPEATED_AT = "w"  # when the API last accepted a repeat of a lost notification
     # The generation that is a second try (a resend through another provider), if any. A replay does
     # not clear this field, so the latest generation is a second try only if it equals GENERATION.
@@ -117,13 +128,18 @@ local function delete_note(note_key, old_key)
   if is_old_note(old_key) then redis.call('DEL', old_key) end
 end
 """
-"""Lua functions for every script that reads or deletes a note."""
+"""Lua functions for every script that reads or deletes a note.
 
-# The hash of ``worker_notes`` shows whether a restart of Redis may have lost claims. It has a field
-# "w:ID" for each worker. The value is "?" while a new server process waits for that worker to
-# report. Otherwise it has three parts: the time of the worker's last report; the kind of successor
-# to this server that is sure to have the worker's claims ("any", "replica" or "" for none); and the
-# server's replication id. The other fields describe the server process:
+The old key is the one under which release 0.2 stored the note. A key of a provider's rate limits
+can have the same name, which is why its type is checked.
+"""
+
+# The hash in which workers register (see the module ``worker_notes``) shows whether a restart of
+# Redis may have lost claims. It has a field "w:ID" for each worker. The value is "?" while a new
+# server process waits for that worker to report. Otherwise it has three parts: the time of the
+# worker's last report; the kind of successor to this server that is sure to have the worker's
+# claims ("any", "replica" or "" for none); and the server's replication id. The other fields
+# describe the server process:
 #
 #     server     its run_id
 #     since      when it was first seen
@@ -190,7 +206,7 @@ local function review_restart(workers, info, steps, now)
   return hash, is_awaiting
 end
 """
-"""Lua functions for the hash of ``worker_notes``."""
+"""Lua functions that decide whether a restart of Redis *counts*, that is, may have lost claims."""
 
 # The Lua variables and functions that the scripts on records share. ``count_step`` increments the
 # marker's count. If the marker was missing, or its count is below what the caller has seen, keys
@@ -272,8 +288,8 @@ def _script(body: str) -> Script:
 def _change(body: str) -> Script:
     """Builds a script that changes a record without incrementing the marker's counter.
 
-    The script fails while the partition is closed for a move to another server (see ``moving``),
-    because the move must not miss the change.
+    The script fails while the partition is closed for a move to another server (see the module
+    ``moving``), because the move must not miss the change.
     """
     return _script("open_directory(string.match(key, '^(.-):n:'))" + body)
 
@@ -290,10 +306,12 @@ def _group_script(body: str) -> GroupScript:
 # reply has the marker's count, the position in the directory's change log, whether sending is on
 # hold after a loss of data, and then the answer that ``claims._read_claim`` parses.
 #
-# Shared keys: the marker, and the hash of ``directory.loss_watch``. A shard of a cluster does not
-# have that hash, so there the argument ``highest_seen`` says whether sending is on hold. Each
-# call's own keys: the record, and the two keys of the API's note.
-# ARGV: see ``ClaimSteps.claim``.
+# Shared keys: the marker, and the hash with which the module ``directory.loss_watch`` detects a
+# loss. A shard of a cluster does not have that hash, so there the argument ``highest_seen`` says
+# whether sending is on hold. Each call's own keys: the record, and the two keys of the API's note.
+# ARGV: see ``ClaimSteps.claim``. ``steps_seen`` and ``highest_seen`` are the highest count of steps
+# and position in the change log that the caller has seen. ``on_unknown`` says whether an attempt
+# with an unknown outcome is repeated, and ``first_delay`` after how many seconds.
 #
 # With ``may_wait``, no claim is granted while sending is on hold, so that nothing goes to people
 # whose opt-outs Redis has lost.
@@ -302,7 +320,8 @@ def _group_script(body: str) -> GroupScript:
 # of it: the message may then have been sent. ``withhold`` records such an attempt as unknown, or
 # answers "busy" while it is undecided whether a restart has lost claims. ``pinned`` is the provider
 # that the attempt had to use, if known. The third time that CLAIM records an attempt as unknown, a
-# message that would be resent is given up as "poison", because it may be what kills the workers.
+# message that would be resent is given up as "poison", because that message may be what kills the
+# workers.
 #
 # The function ``claim`` takes these cases in order:
 #
@@ -542,8 +561,8 @@ end)
 # Writes an attempt's outcome together with its next step. Each reply has the marker's count, and
 # "ok", or "lost" if the caller has lost its claim. Repeating it after a lost reply is safe.
 #
-# Shared keys: the marker, and the stream to the archiver (see ``stream``). Each call's own key: the
-# record.
+# Shared keys: the marker, and the stream to the archiver (see the module ``stream``). Each call's
+# own key: the record.
 # ARGV: see ``OutcomeSteps._record``. ``before_time`` and ``after_time`` are the parts of a sent
 # record's string around its time. ``entry`` is the result for the stream, or empty. ``second_try``
 # is empty, or a lifetime and a copy of the message, to be resent if it is reported as undelivered.
@@ -781,6 +800,12 @@ return 'ok'
 # Opens a new generation for a dead letter. The reply begins with "ok", or with the reason for a
 # refusal: "sent", "in flight" or "conflict".
 # KEYS: the record
+# ARGV: ``generation`` is the new one, and ``content_hash`` that of the message to send, which the
+# operator may have edited. ``archived_attempt`` and ``archived_hash`` are the dead letter's.
+#
+# A record may be reopened if its earlier generation has ended, or if this replay is a repeat that
+# no worker has claimed yet. The hashes from before an edit are kept, so that a stray copy of the
+# old message is recognized as stale.
 REPLAY: Final = _change("""
 local generation, content_hash, retention, queue, first_queued, archived_attempt,
   archived_hash, details = unpack(ARGV)
@@ -936,7 +961,8 @@ end
 return found
 """)
 
-# Records that any key written before now may have been lost. KEYS: a marker
+# Records that any key written before now may have been lost. A marker that is the string
+# "cluster|TIME" (see ``_HOME`` below) only gets the new time. KEYS: a marker
 MARK_LOSS: Final = _script("""
 local now = string.format('%.0f', now_ms())
 if redis.call('TYPE', key)['ok'] == 'string' and string.find(redis.call('GET', key), '^cluster')
@@ -956,9 +982,9 @@ MARK: Final = _script("return {count_step(ARGV[1])}")
 # Returns the marker's fields, and fails if the ledger is elsewhere. KEYS: the marker
 READ_MARKER: Final = _script("refuse_if_closed(key) return redis.call('HGETALL', key)")
 
-# Writes a worker's entry in the hash of ``worker_notes``, or removes it if ``policy`` is empty. If
-# the worker has seen steps that a restart has lost, it records that too. Returns 1 if the entry
-# existed.
+# Writes a worker's entry in the hash that ``RESTART_FUNCTIONS`` use, or removes the entry if
+# ``policy`` is empty. If the worker has seen steps that a restart has lost, it records that too.
+# Returns 1 if the entry existed.
 #
 # KEYS: that hash, and the marker.
 # ARGV: the worker's id, the server's appendfsync (``policy``), 1 if replicas confirm each claim,
@@ -1023,9 +1049,9 @@ return {watch_restore(KEYS[3], ARGV[1])}
 """
 )
 
-# The HTTP API's scripts; ``admissions`` describes the note. Its parts are separated by "|". The
-# first is "pending" while the request is being published, and then "accepted". The second is the
-# content hash, the third the ``send_at``, and the seventh the request hash.
+# The HTTP API's scripts; the module ``admissions`` describes the note. A note's parts are separated
+# by "|". The first is "pending" while the request is being published, and then "accepted". The
+# second is the content hash, the third the ``send_at``, and the seventh the request hash.
 
 # KEYS: the note's two keys
 READ_NOTE: Final = Script(NOTE_FUNCTIONS + "return get_note(KEYS[1], KEYS[2])")
@@ -1047,8 +1073,9 @@ local function note_is_same()
 end
 """
 
-# Returns the id's earlier use, as an ``IdUse``. A new id is reserved by storing ARGV[4] as its
-# pending note, unless ARGV[4] is empty.
+# Returns the id's earlier use, as an ``IdUse``: "new", "conflict" if a different request has the
+# id, or else how far the same request has got, such as "pending", "accepted" or "claimed". A new id
+# is reserved by storing ARGV[4] as its pending note, unless ARGV[4] is empty.
 # KEYS: the record, the note's two keys, and on the main Redis the hash of cancellations
 # Further ARGV: the note's lifetime in seconds, and the two fields of that hash that may cancel the
 # id. The script first rules out a new id and a conflict, and then finds how far the earlier request
@@ -1106,7 +1133,8 @@ return redis.call('SET', KEYS[2], accepted, 'EX', seconds)
 """
 )
 
-# Adds to a sender's count of notifications in the bulk queues.
+# Adds to the count of a sender's notifications that were moved to the bulk queues, so that they do
+# not delay other senders.
 # KEYS: the count.
 # ARGV: the number to add, the maximum, and the seconds to keep the count
 RECORD_MOVED: Final = Script("""

@@ -6,8 +6,8 @@ has its own stream. An entry stays until it is committed to the archive. No cons
 needed: the stream holds exactly what is left to do, and saving a record twice does no harm.
 
 The Lua script ``RECORD`` appends the entry atomically with the result in the ledger.
-``END_UNQUEUED`` appends one for a scheduled notification that was cancelled before it was queued,
-and ``END_RECOVERED`` for a notification that was lost.
+The script ``END_UNQUEUED`` appends one for a scheduled notification that was cancelled before it
+was queued, and ``END_RECOVERED`` for a notification that was lost.
 
 An entry's id is the time of the result, and it has these fields:
 
@@ -40,8 +40,9 @@ from notify.stores.redis.connection import Command, SharedRedis
 
 # Entries per read. Reading this many blocks the server for a few milliseconds.
 BATCH_SIZE: Final = 1000
-# Where ``find`` looks for an entry: the range around the result's time, and the number of entries.
-# An entry's id is that time or a moment later, so the entry is among the first in the range.
+# Where ``find`` looks for an entry: the range in milliseconds around the result's time, and the
+# number of entries. An entry's id is that time or a moment later, so the entry is among the first
+# in the range.
 _SEARCHED_MS: Final = (-2, 1000)
 _SEARCHED_ENTRIES: Final = 250
 # An entry's id counts as the time of sending, unless it is more than this many seconds ahead of the

@@ -1,9 +1,9 @@
 """The format of tombstones, and the Lua functions that read them.
 
 Redis keeps a record of each finished notification, so that a duplicate is recognized. To save
-memory, ``compaction`` can replace the record with a *tombstone*, which takes a fifth of the space.
-It has only what is needed to recognize duplicates, and nothing about the recipient, the provider or
-the labels.
+memory, the module ``compaction`` can replace the record with a *tombstone*, which takes a fifth of
+the space. It has only what is needed to recognize duplicates, and nothing about the recipient, the
+provider or the labels.
 
 A Redis key costs more memory than a finished record's content. So dozens of tombstones share a
 small hash, a *bucket*, which Redis stores as one packed list. The hash ``PREFIX:compacted`` has the
@@ -12,7 +12,7 @@ field.
 
     key     PREFIX:compacted:NUMBER
     field   the first 12 bytes of the id's SHA-1. Bytes 1 to 4 choose the bucket, and the last byte
-            chooses the ledger's partition on a cluster.
+            chooses the partition (a share of all records) on a cluster.
     value   expiry in seconds (4 bytes), time in milliseconds (6), generation (2), attempt (2),
             state (1), the content's hash (16), and the request hash (8) if there is one
 

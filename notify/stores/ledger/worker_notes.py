@@ -68,7 +68,7 @@ class WorkerNotes:
             in_thread(self._renew, [partition])
 
     def expire(self, partition: Partition) -> None:
-        """Forces a renewal before the next claim, because that claim may reach another server."""
+        """Forces a renewal after an error, because the next claim may reach another server."""
         self._valid_until.pop(partition, None)
 
     def _on_each_server(self, work: Callable[[Sequence[Partition]], None]) -> None:
@@ -97,7 +97,9 @@ class WorkerNotes:
             is_confirmed = bool(self._settings.replicas)
             # A note that had to be created anew is not durable yet.
             self._durable.difference_update(self._write(own, policy, is_confirmed))
-            # A server that never calls fsync could not confirm the notes, and must still be used.
+            # With ``durability = "disk"``, a server that never calls fsync (policy "no") cannot
+            # confirm that the notes are durable. Workers must still be able to use it, so skip the
+            # wait.
             can_confirm = policy != "no" or self._settings.durability != "disk"
             if can_confirm and not self._durable.issuperset(own):
                 partitions.wait_until_durable(own[0], self._settings)

@@ -8,8 +8,10 @@ There are five sections, and a comment describes the stored keys of each:
 - throttles: limits on the messages to one recipient
 - caps: limits on the messages to a country or a prefix of phone numbers
 
-Times are microseconds. Except for SETTLE_THROTTLE, every script's first argument is the present
-time, or empty for the Redis server's clock. The methods of ``Limits`` explain the other arguments.
+A send's *cost* is what it takes from a limit, in messages, SMS segments or bytes. A *quota* allows
+an amount in any period of a given length. An *account* in the Lua comments is a provider. Times are
+microseconds. Except for SETTLE_THROTTLE, every script's first argument is the present time, or
+empty for the Redis server's clock. The methods of ``Limits`` explain the other arguments.
 
 The key ``suppression`` is the recipient's entry in the list of addresses that must get no messages.
 If the recipient is suppressed, the script takes and counts nothing. RESERVE, ENTER_RECEIVER and
@@ -69,6 +71,8 @@ end
 
 # Computes a provider's lowered rate after it has refused sends; see ``Limits.slow_down``.
 # Its arguments are the fields ``top``, ``back`` and ``hold`` of the hash ``pace``, described below.
+# After the pause, the rate is back at ``top`` when the time ``back`` has passed, and the slow-down
+# ends after four times as long.
 _SLOWED_RATE: Final = """
 -- The rate (1/s) that a slow-down leaves; nil without one, and when it is over. It is half of
 -- ``top`` while paused, and grows as TCP's window does after a loss (RFC 9438, section 4.2): fast
@@ -83,6 +87,7 @@ end
 
 
 # Reads the counts of recent sends from the ring buffers in the hash ``breaker``, described below.
+# ``busy`` is the sum of the sends' durations.
 _RINGS: Final = """
 -- A ring of buckets in a hash: field name..(index % size) is "index ok failed busy". A bucket
 -- with another index is old, or of another width, and counts as empty.
@@ -117,7 +122,8 @@ end
 
 
 # Pacing: the rate, concurrency, daily cap and slow-down of a provider. The rate is divided into
-# slots, the times at which sends may start. The provider's hash ``pace`` has:
+# slots, the times at which sends may start. A *refusal* in this section is a response that tells us
+# to slow down. The provider's hash ``pace`` has:
 #
 #   tat     the time of the next slot (as in the generic cell rate algorithm, ITU-T I.371)
 #   seen    when the last slot was given out
@@ -147,7 +153,8 @@ end
 # Shared arguments: now, the priority, the lease (how long a send counts as in flight), the rate and
 # its burst, the concurrency and the daily cap (each in total and for non-urgent sends), the quotas,
 # and the starts of three days. Each call's own arguments: its token and its cost. ``GroupScript``
-# defines ``for_each_member``, ``none_exists``, ``own_keys`` and ``shared_args``.
+# defines ``for_each_member`` (runs a function for each call), ``none_exists`` (whether no call's
+# given key exists), and the counts ``own_keys`` and ``shared_args``.
 #
 # The function ``reserve`` checks, in this order: the suppression, a pause, the daily cap, the
 # quotas, the concurrency and the rate. Only if all have room does it count the send in each.
@@ -384,7 +391,9 @@ return waits
 )
 
 
-# Pauses a provider and lowers its rate.
+# Pauses a provider and lowers its rate, after a refusal. The first refusal starts from the usual
+# rate. A later one lowers the rate again and lengthens the time to recover, but only if a send has
+# succeeded in between. Otherwise it lengthens the pause, unless the provider has named one.
 # KEYS: pace, breaker.
 # ARGV: now, the pause that the provider has asked for, and the configured rate. Either may be
 # empty.
@@ -425,7 +434,9 @@ keep(pace, HOUR)
 )
 
 
-# Circuit breakers, statistics and the operator's mode. A provider's hash ``breaker`` has:
+# Circuit breakers, statistics and the operator's mode. A *refusal* in this section is a failed send
+# that was not an outage: the provider has rejected the message or our vendor account. A *trial* is
+# the one send that tests a half-open breaker. A provider's hash ``breaker`` has:
 #
 #   w0…w9         counts of recent sends for display: a ring of buckets, each a tenth of the window
 #   j0…j9         the same for the breaker's decisions: only the sends since its state last changed,
@@ -444,7 +455,8 @@ keep(pace, HOUR)
 #   refused       when a send was last refused while it was open
 #
 # The hash ``mode`` is the operator's choice: mode, by, until. STATES and REPORT take six keys for
-# each provider: breaker, pace, normal, urgent, mode, and streaks (see ``streak_functions``).
+# each provider: breaker, pace, normal, urgent, mode, and streaks (see the module
+# ``streak_functions``).
 
 
 _TIME_LEFT_OPEN: Final = """
@@ -856,8 +868,9 @@ redis.call('HDEL', KEYS[2], 'lease')
 
 
 # Throttles. Each recipient has a sorted set of notification ids, by the time when they were
-# counted, and another such set for each content that it was sent. Each set is paired with a set of
-# its provisional ids, which are removed again if their notifications are not attempted.
+# counted, and another such set for each content that it was sent. A *window* is a limit on the ids
+# within a length of time. Each set is paired with a set of its provisional ids, those whose
+# notifications have yet to be attempted. They are removed again if no attempt follows.
 
 # Counts an id and returns 0 if all windows have room. Otherwise returns the time to wait, or -1 if
 # only provisional ids take up the room.

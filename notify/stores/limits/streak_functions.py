@@ -5,9 +5,9 @@ Many processes report results, so these functions merge the reports atomically, 
 failures that a later success has ended. The module ``streaks`` derives the streaks from what is
 left.
 
-Each result is one line of text, as ``streak_lines`` describes. Its *key* says whether it comes from
-an attempt or from a receipt (the provider's report on delivery), and which sender and destination
-it concerns. A provider's hash ``streaks`` has these fields:
+Each result is one line of text, as the module ``streak_lines`` describes. A result's *key* says
+whether it comes from an attempt or from a receipt (the provider's report on delivery), and which
+sender and destination it concerns. A provider's hash ``streaks`` has these fields:
 
     failures    the failures that no success with the same key has followed
     successes   the latest success for each key
@@ -39,8 +39,9 @@ LAPSE: Final = 86_400_000_000
 # A result's ``at`` is when its message was sent, and ``seen`` when Notify learned of the result.
 # ``follows`` says whether a failure still counts despite a success: it was both sent and seen after
 # the success, or was sent more than ``LONGEST_LAG`` after it. The ``MOST_`` constants limit the
-# stored lines. The prelude supplies ``now``, ``HOUR``, ``in_future``, and ``keep``, which sets a
-# key's expiry.
+# stored lines. ``delete_lapsed`` deletes failures after a day even if no new result comes, because
+# they name recipients' domains. The prelude supplies ``now``, ``HOUR``, ``in_future``, and
+# ``keep``, which sets a key's expiry.
 STREAK_FUNCTIONS: Final = (
     f"""
 local LAPSE, LONGEST_LAG, MOST_SUCCESSES = {LAPSE}, {LONGEST_LAG}, {MOST_SUCCESSES}

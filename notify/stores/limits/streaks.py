@@ -2,13 +2,19 @@
 
 A circuit breaker needs many requests to notice a failing provider, but a streak works even at one
 message a minute. Workers try a provider with a streak last, and operators are alerted. This module
-derives the streaks from the results that are stored in Redis, and does no I/O itself. ``evidence``
-says how many failures of each kind are needed.
+derives the streaks from the results that are stored in Redis, and does no I/O itself.
 
 A streak has one of three scopes: the whole provider, one sender, or one *route*, which is a sender
 (such as a From address) together with a destination (a country or a mail domain). Attempts to send
 and *receipts* (the provider's later reports on delivery) have separate streaks, because a provider
 may accept messages that never arrive.
+
+A failure's field ``evidence`` is its kind. The module ``evidence`` has these tables of kinds:
+
+- ``NEEDED``: how many failures of each kind make a streak, from 3 to 20
+- ``OF_RECEIPTS``: the kinds that come from receipts, and not from attempts
+- ``OF_ANY_DESTINATION``: the kinds that no unusual destination can explain, such as an outage
+- ``LOSES_MESSAGES``: the kinds after which a message cannot go to another provider in time
 """
 
 from collections import defaultdict
@@ -43,8 +49,8 @@ _GRACE: Final = 30 * _SECOND
 _BRIEF_OUTAGE: Final = 120 * _SECOND
 # For this time after its last failure, a streak counts as current.
 _QUIET: Final = 3600 * _SECOND
-# Failures for this many recipients prove that the provider is at fault, even if they are not on the
-# route of its latest success.
+# Failures for this many different recipients prove that the provider is at fault; see
+# ``_prove_provider_fault``.
 _MANY_RECIPIENTS: Final = 20
 
 
@@ -139,12 +145,14 @@ def read_streaks(reply: Sequence[str]) -> Streaks:
         of_receipts = failure.evidence in OF_RECEIPTS
         keys = keys_of(failure.route, of_receipts)
         whole, of_sender, of_route = _scopes(failure.route, of_receipts)
-        # A failure's ``evidence`` is its kind. This kind blames the recipient or the content.
+        # A refusal that blames the recipient or the content does not count against the provider.
         if failure.evidence is FailureKind.RECIPIENT:
             rejections.append(failure)
             continue
-        # Count the failure in each scope in which no success has ended it. One that could strike
-        # any route is stored under the provider's key, and counts only for the whole provider.
+        # Count the failure in each scope in which it ``follows`` (came after) the latest success.
+        # Redis has already deleted it if a success has followed under its own ``key``. A failure
+        # that could strike any route is stored under the provider's key, and counts only for the
+        # whole provider.
         if failure.follows(succeeded.get(keys.provider)):
             by_scope[whole].append(failure)
         if key == keys.route:
@@ -230,9 +238,9 @@ def _prove_provider_fault(failures: Sequence[Failure], succeeded: Mapping[str, S
 
     - The conclusive failures alone are enough for a streak. A failure is conclusive if its kind
       affects every destination, as an outage does, or if it is on the route of the provider's
-      latest success. Before the first success, every failed receipt is conclusive, but a refusal
-      is not, because a working provider also has no successes after it is renamed in the
-      configuration.
+      latest success. Before the first success, every failed receipt is conclusive, but a refusal is
+      not. A lack of successes proves little, because renaming a provider in the configuration loses
+      them.
     - Many different recipients have failed on routes that have worked before, or on any route if
       the provider has had no success.
     """
@@ -242,6 +250,7 @@ def _prove_provider_fault(failures: Sequence[Failure], succeeded: Mapping[str, S
         keys = keys_of(each.route, of_receipts)
         on_route, latest = succeeded.get(keys.route), succeeded.get(keys.provider)
         if latest:
+            # Equal times mean that the provider's latest success was on this route.
             is_usual_route = on_route is not None and on_route.at == latest.at
         else:
             is_usual_route = of_receipts

@@ -23,6 +23,9 @@ SendResult = Literal["ok", "failed", "error", "refused"]
 """The result of a send, for the breaker. "failed" is an outage, "error" an error that the message
 may have caused, and "refused" a refusal of our vendor account."""
 DenialReason = Literal["rate", "concurrency", "quota", "daily", "slowed", "priority", "suppressed"]
+"""Why nothing was reserved. The first four name a provider's limit. "slowed" means that the
+provider has asked us to slow down, "priority" that a bulk send gives way to a more urgent one, and
+"suppressed" that the recipient must get no messages."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -38,8 +41,9 @@ class Granted:
     """A reservation: the caller may send in ``wait`` seconds, and not before.
 
     The other fields are for ``Limits.release``. ``token`` identifies the send among those in
-    flight, and ``day`` the day whose cap its ``cost`` counts towards. ``before`` and ``after`` are
-    the times of the rate's next free slot before and after this reservation.
+    flight, and ``day`` the day whose cap its ``cost`` (in messages, SMS segments or bytes) counts
+    towards. ``before`` and ``after`` are the times of the rate's next free slot before and after
+    this reservation.
     """
 
     wait: float
@@ -130,8 +134,9 @@ class Sample:
 class ProviderState:
     """The state of a provider, as all processes see it.
 
-    ``mode`` is the operator's choice, ``by`` the operator's comment, and ``until`` the time at
-    which that choice ends.
+    ``mode`` is the operator's choice, in which "draining" allows only the retries of messages that
+    the provider may have already. ``by`` is the operator's comment, and ``until`` the time at which
+    that choice ends.
 
     ``opened_at`` is when the breaker left "closed". ``open_for`` is how many seconds it stays open
     before the next trial, and ``retry_in`` how many of them are left. ``epoch`` changes whenever
@@ -182,7 +187,7 @@ class ProviderState:
 
 
 class StateReply(NamedTuple):
-    """The raw reply of the Lua function ``state`` in ``scripts``.
+    """The raw reply of the Lua function ``state`` in the module ``scripts``.
 
     The function's return statement is generated from these fields, so each must be named like one
     of its local variables. ``ProviderState`` explains them. Times are microseconds, and flags are

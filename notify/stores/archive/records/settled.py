@@ -3,7 +3,7 @@
 A provider first accepts a message, and later sends a receipt, which *settles* the message's record
 as delivered or undelivered. The archiver process follows the records' numbered changes through this
 module, and tells the workers which providers' messages really arrive. Only records with a ``route``
-are read, which are those whose provider sends receipts.
+(the sender and the destination) are read. A record has one only if its provider sends receipts.
 
 Functions raise ``StoreUnavailable``.
 """
@@ -20,6 +20,7 @@ from notify.stores.archive.records.rows import CHANGES
 from notify.stores.archive.schema import META, NOTIFICATIONS, RECEIPTS
 
 _COLUMNS: Final = NOTIFICATIONS.c
+# Reads the number of the latest change to any record.
 _COUNTER: Final = select(META.c.value).where(CHANGES)
 # The states are filtered in Python, because a condition on the state could make the query planner
 # prefer that column's index to the one on the change numbers.

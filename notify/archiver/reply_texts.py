@@ -122,6 +122,8 @@ class ReplyRelay:
         if self._end_sequence:
             for each in remaining:
                 answer_sequence(each, stores, self._end_sequence)
+        # ``callback`` names the webhook that gets the reply. A reply without one only ends a
+        # sequence.
         outgoing = [self._callback(each) for each in remaining if each.callback]
         for published in [*stores.publisher.publish_many(outgoing)]:
             if published.error is not None:
@@ -130,8 +132,8 @@ class ReplyRelay:
 
     def _callback(self, reply: ReplyText) -> Outgoing:
         webhook = reply_callback_for(reply, answered_sms(reply, self._stores.records))
-        # Count the callback's age from the reply's arrival, so that it expires before Redis forgets
-        # an erasure of the sender's data.
+        # Redis remembers an erasure of the sender's data only for a limited time. Count the
+        # callback's age from the reply's arrival, so that the callback expires within that time.
         envelope = Envelope(notification=webhook, first_queued=reply.received_at)
         exchange, message = encode_for_queue(envelope, now=site_now())
         return Outgoing(key=None, exchange=exchange, message=message)

@@ -168,7 +168,8 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         position=6,
     ),
     # The channel of runs, which send a workflow to one person. The template is the workflow, and
-    # ``data`` has the variables with which the worker renders it.
+    # ``data`` has the variables with which the worker renders it. ``PASSED_FIELDS`` are those that
+    # a run passes on to its emails and push messages.
     "person": ChannelSpec(
         recipient=PERSON_ID,
         content={},

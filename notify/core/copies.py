@@ -61,7 +61,8 @@ class CopyRecord:
 def separate_id(email_id: str, recipient_key: str) -> str:
     """The id under which a copy is sent separately.
 
-    It begins with the email's id, cut to 106 characters, and so belongs to the same application.
+    It begins with the email's id, because an id's prefix names its application. That part is cut to
+    106 characters, so that the whole stays within an id's limit of 128.
     """
     suffix = hashlib.sha256(f"{email_id} {recipient_key}".encode()).hexdigest()[:16]
     return f"{email_id[:106]}:copy-{suffix}"

@@ -5,6 +5,13 @@ one (``from_envelope``, ``encode``), or RabbitMQ dead-letters the original messa
 (the process that writes to the SQL archive) calls ``read``, which accepts both and anything else,
 so that no message is lost. An operator can then inspect the dead letter and replay it, which sends
 it again under the same id. Each such send is a new *generation*.
+
+The second way relies on these terms:
+
+- A *task* is the original message: a Celery task whose keyword argument is the notification.
+- An ``Envelope`` is a decoded task: the notification, with its attempt's number and its times.
+- A *work queue* feeds the workers of one channel and priority. A *delay queue* holds retries.
+- ``x-death`` is the header in which RabbitMQ notes from which queue it dead-lettered, and why.
 """
 
 import base64
@@ -53,7 +60,7 @@ class DeadLetter:
     generation: int = 1
     attempt: int = 1
     content_hash: str | None = None
-    """Stored under the name ``digest``, in the message and in the archive."""
+    """The hash of the notification's content. The message and the archive call it ``digest``."""
     channel: str | None = None
     priority: str | None = None
     recipient: str | None = None
@@ -66,16 +73,18 @@ class DeadLetter:
     raw: bytes | None = None
     trace: str | None = None
     moved: bool = False
-    """Whether the notification was moved to the bulk queues. The archive keeps this only in the
-    notification's record, and not with the dead letter.
+    """Whether the notification has normal priority, but was moved to the slower bulk queues as part
+    of a burst. The archive keeps this only in the notification's record (the row with its status),
+    and not with the dead letter.
     """
     is_second_try: bool = False
     """Whether this was a second try of an undelivered message, through another provider. The
-    archive keeps this only in the record too.
+    archive keeps this field, like ``moved``, only in the notification's record.
     """
 
     @property
     def kind(self) -> Kind:
+        """The type of the notification, such as a plain message or a heartbeat (a test message)."""
         if is_heartbeat(self.headers, self.id, self.channel, self.recipient):
             return Kind.HEARTBEAT
         return kind_from_labels(self.id or "", self.channel, self.labels)
@@ -94,7 +103,7 @@ class DeadLetter:
 
     @property
     def is_secret(self) -> bool:
-        """Whether the template was marked as secret. That label is in ``notification`` only."""
+        """Whether the template was marked as secret, as the labels within ``notification`` say."""
         labels = (self.notification or {}).get("labels")
         return isinstance(labels, Mapping) and InternalLabels(labels).is_secret
 
@@ -126,6 +135,7 @@ def from_envelope(
         detail=_one_line(detail),
         notification=notification.to_dict(),
         attempts=tuple(dict(attempt) for attempt in attempts),
+        # Leave out the labels that only workers read, including the one for a secret template.
         labels=dict(without_conditions(notification.labels)),
         first_queued=_as_utc(envelope.first_queued),
         dead_at=_as_utc(now),
@@ -313,11 +323,13 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
 UNDECODABLE: Final = "notify-undecodable"
 """The key under which the archiver keeps the bytes of a header value that it cannot decode."""
 DROPPED: Final = "notify-dropped"
+"""The key that counts the headers which were left out to fit the size limit."""
 _MAX_HEADERS_BYTES: Final = 16_384
 _MAX_HEADER_DEPTH: Final = 6
 _MAX_HEADER_NAME: Final = 128
 _EARLIEST: Final = datetime(2000, 1, 1, tzinfo=UTC)
 _CLOCK_SKEW: Final = timedelta(days=1)
+# For each of RabbitMQ's reasons, Notify's reason and the text that precedes the queue's name.
 _CAUSES: Final = {
     "rejected": (Reason.INTERNAL_ERROR, "rejected by a worker of"),
     "delivery_limit": (Reason.DELIVERY_LIMIT, "requeued too many times by workers of"),
@@ -328,7 +340,11 @@ _CAUSES: Final = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Death:
-    """RabbitMQ's record of dead-lettering a message; ``at`` is exact to the second."""
+    """RabbitMQ's record of dead-lettering a message; ``at`` is exact to the second.
+
+    ``from_publisher`` says that the message came through the exchange to which applications
+    publish, so that its headers cannot be trusted.
+    """
 
     queue: str
     reason: str
@@ -393,12 +409,14 @@ def _read_task(
     if not isinstance(notification, dict):
         raise MessageError("notification: must be an object")
 
-    # The broker's time is used if it is plausible.
+    # Use RabbitMQ's time of dead-lettering if it is plausible.
     dead_at = now
     if death and death.at and _EARLIEST < death.at < now + _CLOCK_SKEW:
         dead_at = death.at
 
     try:
+        # ``decode`` raises ``MessageError`` if the task is invalid, and ``check_id`` raises
+        # ``InvalidNotification`` if the id is reserved.
         envelope = message.decode(headers, notification)
         if death is not None and death.from_publisher:
             check_id(envelope.notification.id)
@@ -414,6 +432,7 @@ def _read_task(
         moved = letter.priority == "normal" and routing_key.endswith(".bulk")
         return letter.evolve(notification=notification, moved=moved)
 
+    # The notification is invalid. Keep whatever can be read of it.
     known_id, recipient = _valid_id(notification.get("id")), notification.get("recipient")
     return _from_headers(headers, routing_key, dead_at).evolve(
         reason=str(reason),
@@ -477,7 +496,8 @@ def _work_queue_death(headers: Mapping[str, Any]) -> _Death | None:
 def _explain_death(death: _Death | None, problem: str, routing_key: str) -> tuple[Reason, str]:
     """Translates RabbitMQ's record of dead-lettering into Notify's reason and detail.
 
-    ``problem`` is set if the notification is invalid.
+    ``problem`` is set if the notification is invalid. Without a ``death``, no work queue has
+    dead-lettered the message, so it is taken to have found no queue.
     """
     suffix = f"; {problem}" if problem else ""
     if death is None:

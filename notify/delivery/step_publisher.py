@@ -7,6 +7,9 @@ gets the message next finds the step in the ledger, and publishes it again.
 
 The module also records in Redis where postponed messages wait, and publishes the reports that
 Notify itself sends, for example that a webhook URL was disabled.
+
+An ``Envelope`` is a notification with the state of its delivery, such as its attempt's number. A
+``NextStep`` either has ``do="delay"`` with ``seconds``, or ``do="dead"`` with a ``reason``.
 """
 
 import logging
@@ -44,11 +47,11 @@ def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
     """Returns the envelope of the next attempt, which ``step`` puts into a delay queue.
 
     A ``redelivered`` envelope may already have been sent by a worker that died. Once the ledger has
-    recorded an attempt, or a pass over a workflow, that doubt is settled, and the flag is cleared.
-    A message that was only put off, such as for quiet hours, keeps the flag.
+    recorded an attempt, that doubt is settled, and the flag is cleared. A message that was only put
+    off, such as for quiet hours, keeps the flag, unless it is one that never goes to a provider.
     """
-    # ``held`` and ``deferred`` are the same total, after and before this step: the seconds of
-    # waiting that do not count as time for retries. It grows only if the message is put off.
+    # Some waiting does not count as time for retries. Its total in seconds is ``envelope.deferred``
+    # before this step, and ``step.held`` after it. The total grows only if the message is put off.
     was_put_off = step.held > envelope.deferred or not step.seconds
     # ``PARENT_KINDS`` go to no provider. They only produce other notifications, as a workflow does.
     is_still_in_doubt = was_put_off and envelope.kind not in PARENT_KINDS
@@ -57,9 +60,10 @@ def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
         # ``alone`` isolates a message that may have killed a worker in a process of its own.
         alone=False,
         redelivered=envelope.redelivered and is_still_in_doubt,
+        # The provider that may already have the message, if any. Only it can recognize a duplicate.
         provider=step.provider,
-        # Both fields count the attempts that used up no retry. Never lower the count: a step that
-        # the ledger wrote after a worker's death lacks it.
+        # Despite its name, ``step.rate_limited`` also counts all attempts that used up no retry.
+        # Take the maximum, because a step that the ledger wrote after a worker's death has 0.
         uncounted_attempts=max(envelope.uncounted_attempts, step.rate_limited),
         # The number of the latest attempts in a row that have met a rate limit.
         refusals=step.refusals,
@@ -106,10 +110,10 @@ class StepPublisher:
         else:
             if attempts is None:
                 attempts = self._until_durable(lambda: self._ledger.attempts(id))
-            # A workflow's message may expire early, when the workflow falls back to another
-            # channel. No fallback follows if the limit on messages to one recipient (``FLOOD``) has
-            # stopped the message. So let it expire with the whole workflow instead, which leaves an
-            # operator time to send it again.
+            # A workflow's message normally expires when the workflow would fall back to another
+            # channel. But no fallback follows a message that the limit on messages to one recipient
+            # (``FLOOD``) has stopped. ``without_fallback`` gives such a message the later expiry of
+            # the whole workflow, which leaves an operator time to send it again.
             if attempts and attempts[-1].get("code") == FLOOD:
                 capped = envelope.notification
                 capped = capped.evolve(**without_fallback(capped.labels))
@@ -142,7 +146,11 @@ class StepPublisher:
         return True
 
     def record_postponed(self, envelope: Envelope, seconds: int) -> None:
-        """Records that this queue has postponed messages, so that they are not listed as lost."""
+        """Records that messages of the envelope's work queue are waiting in a delay queue.
+
+        A message that was postponed before any attempt has no state in the ledger, so without this
+        it could be reported as lost.
+        """
         queues = work_queue(*envelope.queue), delay_queue(envelope.notification.priority, seconds)
         if (now := time.monotonic()) >= self._next_notes.get(queues, 0.0):
             self._next_notes[queues] = now + _RECORD_EVERY

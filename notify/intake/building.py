@@ -6,7 +6,7 @@ Neither needs a server.
 
 Most requests are *plain*: one message to one address. A request to the channel ``person`` is a
 *run* (one workflow, a template for several channels, sent to one person), which a worker's router
-renders later. ``runs``, ``broadcasts`` and ``events`` have the checks for the special kinds.
+renders later. The modules ``runs``, ``broadcasts`` and ``events`` check the special kinds.
 
 These functions also run inside applications, whose configuration may have only part of the
 server's. Some checks therefore refuse only what is certainly wrong, and leave the rest to workers.
@@ -95,6 +95,9 @@ def build(
     if not request.needs_rendering:
         if request.variables and request.template is None:
             raise InvalidNotification("variables", "need a template")
+        # ``mime`` is a complete email that another program has built. ``storable`` re-encodes it if
+        # it would not fit the queue. ``for_request`` attaches the hash by which a repeat of the
+        # request is recognized.
         mime = request.mime and storable(request.mime)
         return Notification(**values, mime=mime).for_request(request.mime_hash)
     # Otherwise the template supplies the content. ``is_for_program`` says whether a webhook
@@ -102,10 +105,12 @@ def build(
     values |= _render(request, templates, language, is_for_program(channel, recipient, settings))
     assert templates is not None
     if isinstance(labels := values.get("labels", {}), Mapping):
+        # The template's category travels in a label, because it can decide which provider is used.
         values["labels"] = with_template_category(labels, channel, request.template, templates)
     notification = Notification(**values)
     template = templates.get(notification.template or "")
     if channel == PERSON:
+        # Attach the workflow's files, so that workers can render this very version.
         notification.with_template_files(template.packed)
     notification = _with_lifetime(notification, request, template)
     return notification.for_request(request.hash(notification.recipient))
@@ -115,8 +120,8 @@ def _is_secret(request: SendRequest, templates: "Templates | None") -> bool:
     """Whether the request's template is marked as secret, as one with a login code is."""
     if templates is None or not isinstance(request.template, str):
         return False
-    # A run that was built earlier, such as a schedule's, is not checked here, because the router
-    # reads its template anyway.
+    # Skip a run that needs no rendering because it was built earlier, such as a schedule's. The
+    # router reads that run's template later, and sees whether it is secret.
     is_read = request.needs_rendering or request.channel != PERSON
     return is_read and templates.is_secret(request.template)
 
@@ -153,6 +158,7 @@ def _render(
     if not isinstance(request.variables, Mapping):
         raise InvalidNotification("variables", "must be an object")
     template, variables = templates.get(request.template), dict(request.variables)
+    # If the variables were given as text, convert them to the types that the template declares.
     if request.variables_as_text:
         variables |= template.read({k: v for k, v in variables.items() if isinstance(v, str)})
     if request.send_at is not None:
@@ -162,6 +168,7 @@ def _render(
         variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
     if request.channel == PERSON:
         return run_content(request, template, template.numbers_as_text(variables))
+    # ``named_texts`` are the parts of a template that a tenant can replace with its own wording.
     if request.tenant is not None and template.named_texts:
         problem = f"{template.name} has tenants' texts, which only a run gets; send it to a person"
         raise InvalidNotification("template", problem)

@@ -68,7 +68,12 @@ def sender_name(application: str, tenant: str | None) -> str:
 
 @dataclass(slots=True)
 class _Backlog:
-    """The estimated backlog of a route: the senders, oldest first, and the queues' depths."""
+    """The estimated backlog of a route.
+
+    ``senders`` has the sender of each notification that this process believes to be in the normal
+    queues, oldest first, and ``counts`` their number by sender. ``normal`` and ``bulk`` are the
+    queues' total depths, which need no new measurement before ``trusted_until``.
+    """
 
     senders: deque[str] = field(default_factory=deque)
     counts: Counter[str] = field(default_factory=Counter)
@@ -139,8 +144,8 @@ class Fairness:
             if backlog.counts[sender] + size > ALLOWANCE:
                 self._measure(route, backlog)
             # A broadcast cannot be split between the queues, so it normally stays only if all of it
-            # has room. But if the bulk queue is slower than the default, ``_room`` would split
-            # every burst, so there it is enough that half of the broadcast has room.
+            # has room. But if the bulk queue is slower than the default, ``_room`` shares a burst
+            # between both queues, and seldom has room for all. Room for half is then enough.
             is_slow = _bulk_speed(route, self._stores.settings) < _DEFAULT_SPEED
             if self._room(sender, size, route, backlog) < (size / 2 if is_slow else size):
                 return False
@@ -166,6 +171,9 @@ class Fairness:
             self._measure(route, backlog)
             backlog.bulk += count
             waiting = backlog.bulk * channels
+        # ``admissions`` has each sender's count in Redis. It caps that count near ``waiting``, the
+        # depth of the bulk queues, since a sender cannot have more waiting than all senders
+        # together.
         self._stores.admissions.record_in_bulk(sender, count * channels, waiting=waiting)
 
     def _backlog(self, route: QueueRoute) -> _Backlog:
@@ -200,14 +208,18 @@ class Fairness:
         allowed = max(0, ALLOWANCE - backlog.counts[sender])
         if count <= allowed:
             return count
+        # ``own`` is the part of the bulk backlog that is this sender's, as counted in Redis.
         own = min(backlog.bulk, self._stores.admissions.moved(sender))
         speed = _bulk_speed(route, self._stores.settings)
         # ``sooner`` is how many of them would be sent sooner from the normal queue than from the
         # bulk queue. What the sender already has in the bulk queue is left out of the comparison,
         # unless an operator has made that queue slower than it is by default.
         if speed >= _DEFAULT_SPEED:
+            # Fill the normal queue until its wait equals that behind the others' bulk backlog.
             sooner = (backlog.bulk - own) / speed - backlog.normal
         else:
+            # Split the burst so that both queues finish together: normal + sooner = (bulk + count -
+            # sooner) / speed.
             sooner = (backlog.bulk + count - speed * backlog.normal) / (1 + speed)
         return min(count, max(allowed, round(sooner)))
 

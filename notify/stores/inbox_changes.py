@@ -48,11 +48,14 @@ class InboxChanges:
         """
         with translated(self._redis.client), closing(self._redis.client.pubsub()) as subscription:
             subscription.subscribe(self._channel)
+            # ``heard`` is when Redis last sent anything. ``asked`` is when a subscribe or a ping
+            # was sent that is still unanswered.
             heard = time.monotonic()
             asked: float | None = heard
             while not stop.is_set():
                 message, now = subscription.get_message(timeout=_POLL_SECONDS), time.monotonic()
                 connection: Any = subscription.connection
+                # After a failover, a newer connection has reached another primary than this one.
                 if connection.is_superseded:
                     raise LedgerUnavailable(
                         "its address leads to another server now", server="Redis"

@@ -40,9 +40,11 @@ def fingerprints(channels: Mapping[str, ChannelSettings]) -> Fingerprints:
 
 def _fingerprint(provider: AnyProvider) -> str:
     facts = [getattr(provider, key, None) for key in _KEYS]
+    # ``matches`` are the patterns of the URLs that a provider handles.
     facts += [[each.host, each.path] for each in provider.matches]
     if isinstance(provider, ProfileProvider):
         facts += [provider.profile.name, provider.has_sandbox_service, sorted(provider.secrets)]
+        # Leave out the proxy's user and password.
         facts.append((provider.proxy or "").rpartition("@")[2])
     if isinstance(provider, SmtpProvider):
         dkim, login = provider.dkim, provider.oauth2

@@ -63,7 +63,8 @@ def publish_all(publisher: Publisher, messages: Iterator[Outgoing]) -> None:
 
 def member_message(parent: Envelope, member: Notification, now: datetime) -> tuple[str, Message]:
     """Returns the exchange and the AMQP message with which to publish the child ``member``."""
-    # The child gets the parent's queueing time, so that a cancellation of the parent covers it too.
+    # A cancellation covers what was queued before it, so the child gets the parent's queueing time.
+    # It also inherits ``deferred``, the seconds of waiting that do not count as time for retries.
     envelope = Envelope(
         notification=member,
         first_queued=parent.first_queued,
@@ -87,6 +88,8 @@ def summary_event(
 
 def event_entry(event: HistoryEvent, envelope: Envelope, now: datetime) -> HistoryEntry:
     """Converts a ``HistoryEvent`` to the entry that is stored in a notification's history."""
+    # An entry has the form of an attempt to send. ``ROUTER`` and ``EVENT`` are the placeholders for
+    # the provider and the outcome, which an event does not have.
     return HistoryEntry(
         generation=envelope.generation,
         attempt=envelope.attempt,

@@ -40,6 +40,7 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
     for number, step in enumerate(workflow.steps):
         # A step may wait for an outcome of its messages (``until``) before the next step follows.
         watching = {"until": step.until, "wait": duration_text(step.wait)} if step.wait else {}
+        # ``plan.reach`` has the person's usable addresses on each channel, or why there are none.
         is_usable = any(plan.reach[channel].recipients for channel in step.send)
         if not (is_usable and (error := evaluation.condition_errors.get(number))):
             steps.append({"send": _messages(plan, step.send), **watching})
@@ -61,6 +62,7 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
         "always": _messages(plan, workflow.always),
         "digest": rule and _digest(evaluation, rule),
         "steps": steps,
+        # The limit on how often one person gets this workflow.
         **({"at_most": str(workflow.at_most)} if workflow.at_most else {}),
         **({"conditions": _conditions(evaluation, rule)} if workflow.conditional else {}),
     }
@@ -70,7 +72,8 @@ def _conditions(evaluation: Evaluation, chosen: DigestRule | None) -> list[dict[
     """Returns the results of the digests' conditions up to the first match, and of the steps'.
 
     ``chosen`` is the first digest rule that matches the run, if any. The rules before it are
-    reported as false, and those after it are left out. So is a step whose condition has no result.
+    reported as false, and those after it are left out. A step is left out if its condition has no
+    result.
     """
     rows, is_choosing = [], evaluation.may_be_digested
     for key, rule in evaluation.workflow.conditional.items():

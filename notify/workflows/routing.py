@@ -8,6 +8,20 @@ channels, such as the in-app inbox, which get a message in addition to the steps
 
 The router, which executes runs, gathers a ``Situation``, calls ``route``, and carries out the
 decision. This module does no I/O, and gets the time as an argument.
+
+Values from other modules that decide the logic:
+
+- ``State`` is a message's status: QUEUED, WAITING (for a retry), SENDING, SENT (a provider has
+  accepted it), DELIVERED or UNDELIVERED (by the provider's receipt), FAILED, CANCELLED or SKIPPED
+  (not sent, on purpose).
+- A step that was taken has the ids of its ``messages``. If another step follows, it has ``until``
+  and ``ends_at``, the end of its wait. With ``expires``, its unsent messages expire at that time.
+- The history's events are REACHED or FALLBACK when a step ends, PASSED for a skipped channel,
+  DEFERRED for a wait, and NOTE for anything else.
+- ``Cause`` says why a channel is unusable. CONDITION: its step's condition is false. INVALID: the
+  message cannot be built. OPTED_OUT: the person has opted out. SWITCHED_OFF: they have opted out,
+  and have no address either. BLOCKED: they cannot opt out of this workflow, but a STOP or a
+  complaint blocks the address. SUPPRESSED: the address is blocked, as after a bounce.
 """
 
 import math
@@ -70,7 +84,7 @@ class Situation:
     flooded: bool = False
     """Whether the limit on messages to one recipient has stopped any of the step's messages."""
     unlisted: bool = False
-    """Whether the site's allowlist has none of the current step's recipients."""
+    """Whether the site sends only to an allowlist, which has none of the step's recipients."""
     quiet: tuple[str, ...] = ()
     zone: tzinfo = UTC
     expires_at: datetime | None = None
@@ -138,9 +152,11 @@ def route(situation: Situation) -> RoutingDecision:
     now = situation.now.timestamp()
     # Nothing has reached the person yet. Either keep waiting, or find the cause for a fallback.
     pending = any(each in _PENDING for each in states)
+    # Wait until the messages have expired by their workers' clocks too, so that none is sent after
+    # the fallback.
     end = step.ends_at + (CLOCK_TOLERANCE if pending and step.expires else 0.0)
-    # The seconds until the next look at the messages, which grow with the step's age. A step that
-    # waits for a read does not depend on their states.
+    # ``watching`` is the seconds until the next look at the messages, and grows with the step's
+    # age. A step that waits for a read does not depend on their states, and needs no such look.
     watching = math.inf if step.until == "read" else now - step.started_at
     # The person may still read the inbox item, whatever has become of the other messages.
     failed = step.until != "read" and all(each in (*_FAILED, State.UNDELIVERED) for each in states)
@@ -150,6 +166,7 @@ def route(situation: Situation) -> RoutingDecision:
     elif now < end:
         return RoutingDecision(Waiting(datetime.fromtimestamp(end, UTC), watching))
     elif State.SENDING in states:
+        # The time is up, but a worker is sending a message right now. Wait for its outcome.
         return RoutingDecision(Waiting(situation.now))
     else:
         cause = _TIMEOUTS[step.until]
@@ -243,6 +260,7 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecis
             read = HistoryEvent(HistoryKind.REACHED, "read", cause=Cause.READ, step=number)
             return RoutingDecision(Routed(), [*events, read])
         events += passed_over(number, channels, reach)
+        # ``is_passed`` says that this step has no usable channel, but a later step has.
         is_passed = bool(channels and usable) and number < usable[0]
         if is_passed and awaits_read and _inbox_ids(situation.state) and not is_expired:
             return RoutingDecision(Send(number=number, expires=True), events)

@@ -58,8 +58,11 @@ def quiet_period(
     week = _quiet_minutes(spans)
     if not week[minute]:
         return None
+    # Rotate the week to begin now. The last and the first minute that are not quiet then give the
+    # minutes since the period's start, and until its end.
     from_now = week[minute:] + week[:minute]
     since, until = _WEEK - 1 - from_now.rindex(0), from_now.index(0)
+    # A local time has two instants if a change of the clocks repeats it.
     starts = local_instants(local - timedelta(minutes=since), tz)
     ends = local_instants(local + timedelta(minutes=until), tz)
     return (

@@ -49,9 +49,9 @@ def read_thread_ids(text: str) -> str:
 
 
 def newest_ids(ids: Sequence[str], limit: int) -> str:
-    """Joins ids with spaces, dropping the oldest but the first to fit ``limit`` (RFC 5537, 3.4.4).
+    """Joins ids with spaces, and drops the oldest until the text fits ``limit`` characters.
 
-    The first and the last id are always kept.
+    The first and the last id are always kept (RFC 5537, 3.4.4).
     """
     length, start = sum(map(len, ids)) + len(ids) - 1, 1
     while length > limit and start < len(ids) - 1:
@@ -61,4 +61,5 @@ def newest_ids(ids: Sequence[str], limit: int) -> str:
 
 def message_id_prefix(id: str) -> str:
     """Returns the Message-ID that Notify writes for a notification, up to its domain."""
+    # A Message-ID may not contain a colon there, so it is escaped.
     return f"<{id.replace(':', '=3A')}@"

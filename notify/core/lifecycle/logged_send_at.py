@@ -26,7 +26,8 @@ SEND_ATS: Final = f"{SCHEDULE_STOPS}send-at:"
 the log records that a schedule was removed or paused, so that they too expire at ``kept_until``.
 """
 OF_REQUEST: Final = "request_"
-"""The prefix of the fields that identify the original request. They survive an edit."""
+"""The prefix of the fields that identify the original request. They stay the same if the scheduled
+notification is edited."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -136,5 +137,6 @@ class LoggedSendAt:
 
 def lost_send_time(history: Sequence[Mapping[str, Any]]) -> datetime | None:
     """Returns the time for which a notification was scheduled, if its last attempt says "lost"."""
+    # The history entry for a lost notification has the scheduled time in its field ``code``.
     is_lost = history and history[-1].get("reason") == Reason.LOST
     return read_time(history[-1].get("code")) if is_lost else None

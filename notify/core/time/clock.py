@@ -1,9 +1,9 @@
 """The clock that all hosts of a site (one installation of Notify) share: that of Redis.
 
 A cancellation, or the erasure of a person's data, applies to the notifications that were accepted
-before it, so all hosts must date these events by the same clock. ``stores.clock`` measures how far
-this host's clock is from Redis's. Before the first measurement the host's own time is used, and
-that is always so in an application that only uses ``Client``.
+before it, so all hosts must date these events by the same clock. The module ``stores.clock``
+measures how far this host's clock is from Redis's. Until then, the host's own time is used. An
+application that only uses ``Client`` never measures, and so always uses its host's time.
 """
 
 import time
@@ -47,6 +47,7 @@ class SiteClock:
         answered = self._steady()
         least = theirs - wall
         most = least + answered - asked
+        # Keep the current offset if it is in the range, else prefer 0, else take the middle.
         possible = (each for each in (self._offset(wall), 0.0) if least <= each <= most)
         self._measured = next(possible, (least + most) / 2), wall, answered
         return most - least

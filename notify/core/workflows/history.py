@@ -7,6 +7,20 @@ its result. A digest, which combines several runs as its items, has a history to
 Every stored entry has the keys ``reason`` (the kind of event), ``detail`` (a sentence for people)
 and ``code``. Decisions use an event's fields, never its sentence. Releases up to 0.5.0 stored no
 further fields, so for their entries ``read_event`` derives the fields from the sentence.
+
+A run tries its workflow's *steps* in order, until the messages of one reach the person.
+``HistoryKind`` has the kinds of event, of which these matter here:
+
+    MESSAGE    a message was published; ``code`` is its id
+    PASSED     a channel was skipped; ``code`` is the channel
+    REACHED    a step has reached the person; ``code`` has the ids of its messages
+    FALLBACK   a step has not reached the person; ``code`` has the ids of its messages
+    DEFERRED   the run or a message has to wait
+    DIGEST     the run has joined the digest whose id is ``code``
+    WITHDRAWN  a cancellation has taken the run out of that digest
+    NOTE       an event that has no kind of its own
+
+A history also lists failed attempts to send. An entry is an event if its ``outcome`` is ``EVENT``.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,18 +40,20 @@ class Cause(StrEnum):
     # A channel was skipped.
     NO_ADDRESS = "no_address"
     OPTED_OUT = "opted_out"
-    """The person has an address, but has switched the category off or has unsubscribed."""
+    """The person has an address, but has unsubscribed or has switched off the workflow's category,
+    such as "newsletter"."""
     SWITCHED_OFF = "switched_off"
     """The person has no address, and has switched the category off too."""
     BLOCKED = "blocked"
     """The person cannot opt out of the category, but a STOP or a complaint blocks the address."""
     SUPPRESSED = "suppressed"
+    """The address is on the list of blocked recipients, for example after a bounce."""
     INVALID = "invalid"
     """The message cannot be built, for example because it is too long."""
     CONDITION = "condition"
     """The condition of its step is false."""
     CHANNELS = "channels"
-    """The channel is not among the run's ``channels``."""
+    """The request has limited the run to other channels."""
     # Conditions have chosen a step, a digest, or no digest.
     STEP_CHOSEN = "step_chosen"
     DIGEST_CHOSEN = "digest_chosen"
@@ -57,8 +73,11 @@ class Cause(StrEnum):
     # A run or a message has to wait.
     QUIET_HOURS = "quiet_hours"
     COLLECTING = "collecting"
+    """A digest collects items until it is due."""
     LOCAL_TIME = "local_time"
+    """The run was planned for a time of day in the person's own zone."""
     EARLIER_STEP = "earlier_step"
+    """The run is part of a sequence (a timed series of runs), and waits for an earlier one."""
     # A ready-made MIME email lost something when it was converted for a provider without MIME.
     CONVERTED = "converted"
     # An email's main recipient does not get it, so its cc and bcc copies were queued separately.
@@ -67,24 +86,36 @@ class Cause(StrEnum):
     UNFIT_TEXT = "unfit_text"
     # A run takes no further step.
     CAPPED = "capped"
+    """The limit on messages to one recipient has stopped a message, so no fallback follows."""
     EXPIRED = "expired"
     ALL_READ = "all_read"
+    """The person has read all of a digest's remaining items in the in-app inbox."""
     ALL_UNWANTED = "all_unwanted"
+    """None of a digest's items is still wanted, for example because they were cancelled."""
     TOO_FREQUENT = "too_frequent"
     """Other runs have used up the workflow's ``at_most`` limit. The event's ``code`` may name one
     of them.
     """
     # A digest's items have changed.
     CLOSED = "closed"
+    """The digest takes no more items, and is about to be sent."""
     SPLIT = "split"
+    """Some items need another version of the template, and were moved to a digest of their own."""
     ITEMS_READ = "items_read"
+    """The digest leaves out the items that the person has read in the in-app inbox."""
     ITEMS_UNWANTED = "items_unwanted"
-    # An attempt has failed with a reason that can have several causes. These tell them apart.
+    """The digest leaves out items that were cancelled, or whose topic the person has left."""
+    # A failed attempt has a general reason, such as "invalid". These causes make it more exact.
     THROTTLE = "throttle"
+    """The recipient has had as many messages as the setting ``[throttle]`` allows."""
     UNKNOWN_CATEGORY = "unknown_category"
+    """The message's category is not configured."""
     ITEMS_LOST = "items_lost"
+    """Redis no longer has the digest's items."""
     NO_STEP_LEFT = "no_step_left"
+    """The workflow has no step that the run has not tried."""
     WAITED_TOO_LONG = "waited_too_long"
+    """The run has waited for longer than ``retry.give_up_after``."""
 
 
 EXCLUDING_CAUSES: Final = (Cause.CONDITION, Cause.CHANNELS)
@@ -210,6 +241,7 @@ _OLD_SENTENCES: Final[Mapping[str, Mapping[str, Cause]]] = {
         "continues without the items": Cause.ITEMS_UNWANTED,
     },
 }
+# The cause of a failed attempt that was stored without one, by its reason and words in its detail.
 _OLD_FAILURES: Final = {
     ("capped", "[throttle]"): Cause.THROTTLE,
     ("invalid", "is not in categories.toml"): Cause.UNKNOWN_CATEGORY,

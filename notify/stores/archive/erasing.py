@@ -11,6 +11,19 @@ that the same letter is recognized if RabbitMQ redelivers it, and is not stored 
 Only somebody who can name the person can find the proof of their erasure. The proof is a slow hash
 (scrypt) of who was erased, salted with a key of this archive: trying one phone number takes a tenth
 of a second, and trying all of them would take decades.
+
+Other terms:
+
+- A *batch* is a bulk send from a file. A *replay* sends dead letters again, and is stored as a
+  batch too.
+- A *broadcast* starts runs for many people. Its own recipient is only a placeholder.
+- A *callback* is a webhook to an application. One that forwards a person's SMS reply has the hash
+  of their number in ``REPLY_FROM_LABEL``.
+- ``PERSON_LABEL`` marks a run's messages with the hash of the person's id. ``PERSON`` is the
+  channel of runs, whose recipient is that id.
+- ``COPY_MARKS`` are substrings, one of which is in the JSON of every notification with a copy.
+- An ``ErasureNote`` describes an erasure: its time, its author, its counts, and its proofs with
+  their salt.
 """
 
 import hashlib
@@ -106,8 +119,8 @@ _NOT_SCRUBBED: Final = (
 _TEXTS: Final = (
     *("id", "recipient", "detail", "notification", "attempts", "labels", "headers", "trace"),
 )
-# A stub keeps these fields, but only if they match the patterns below: a program that publishes
-# directly to RabbitMQ may have put personal data there.
+# A stub keeps these fields, but only if they match the patterns below, because a program that
+# publishes directly to RabbitMQ may have put personal data in them.
 _KEPT: Final = ("channel", "priority", "provider", "template", "batch", "schedule")
 _KEPT_OF_ATTEMPTS: Final = ("generation", "attempt", "at", "provider", "outcome", "reason", "ms")
 _CODE: Final = re.compile(r"[A-Za-z_]{0,32}[0-9]{0,6}(?:\.[0-9]{1,3}){0,2}")
@@ -122,6 +135,8 @@ _ADDRESS_CHECKS: Final = {
     for name, spec in CHANNEL_SPECS.items()
     if spec.recipient is not PERSON_ID
 }
+# The values that turn a letter into a stub. ``digest`` is the hash of its content, ``raw`` the body
+# of an unreadable message, and ``words`` its text for searches.
 _STUB: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("id", "digest", "recipient", "recipient_key", "notification", "raw", "trace")),
     "words": None,
@@ -433,7 +448,8 @@ class PrivacyStore(Database):
 
     def add_erasure(self, note: ErasureNote) -> None:
         """Records an erasure whose proofs are already computed, with one row for each proof."""
-        # A restored archive may lack the salt, or have made another one since.
+        # An archive that was restored from a backup may lack the note's salt. Store it as the
+        # current salt or, if the archive has made another since, under a name of its own.
         for name in (_PROOF, _PROOF + note.salt[:8]):
             if note.salt not in self.salts():
                 self._add_salt(name, note.salt)
@@ -548,9 +564,12 @@ def _unescape(text: str) -> str:
 def _erase(connection: Connection, seqs: Sequence[int]) -> int:
     """Turns letters into stubs, and returns their number.
 
-    The rows of replays are locked before the letters, as a replay does, to avoid a deadlock.
+    A running replay locks its own rows before the letters. This uses the same order, to avoid a
+    deadlock.
     """
     lock_records(connection)
+    # A replay has a row for each of its letters, and ``corrections`` with any recipient or text
+    # that the operator has corrected. Clear both.
     of_letters = REPLAY_LETTERS.c.dead_seq.in_(seqs)
     replays = select(REPLAY_LETTERS.c.batch).where(of_letters)
     connection.execute(update(REPLAY_LETTERS).where(of_letters).values(id=None, note=""))

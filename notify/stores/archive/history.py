@@ -30,7 +30,7 @@ _PAGE: Final = 2000
 def purge_audit_log(archive: Database, before: datetime, stop: Callable[[], bool]) -> int:
     """Deletes the actions and the views of personal data that were logged before this time.
 
-    The entries of erasures stay, because they prove that a person was erased.
+    The log of erasures is a separate table, which is kept as proof that a person was erased.
     """
     total = 0
     for table in (ACTIONS, REVEALS):

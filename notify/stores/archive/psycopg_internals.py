@@ -5,8 +5,8 @@ that acknowledges packets but no longer forwards them. A fixed timeout would als
 that are merely slow. So after a silence, the connection asks over a second connection whether the
 server is still working on its statement.
 
-This overrides psycopg's internal method ``wait``. ``database`` uses it for all its PostgreSQL
-connections.
+This overrides psycopg's internal method ``wait``. The module ``database`` uses this subclass for
+all its PostgreSQL connections.
 """
 
 import time
@@ -61,6 +61,8 @@ class WatchedConnection(psycopg.Connection[Any]):
 
         psycopg resumes this generator ten times a second, and says whether the socket is ready.
         """
+        # ``alive_at`` is the server's last sign of life, and ``ends`` the time of the next check.
+        # Once a check has set ``is_lost``, a reply has only ``_GRACE`` left to arrive.
         alive_at = time.monotonic()
         ends, is_lost = alive_at + PATIENCE, False
         try:

@@ -4,8 +4,8 @@ The change log keeps the history of *subjects*, which are hashes in Redis, so th
 restored. Most subjects are permanent, but those that stop a send expire at the time in their field
 ``kept_until``; see ``stores.directory.expiring_subjects``. The archiver process purges them here.
 
-A cancellation is kept past its expiry while any dead letter from before that expiry exists, because
-such a letter could still be sent again.
+A cancellation is kept past its expiry while any dead letter (a stored, failed notification) from
+before that expiry exists, because such a letter could still be sent again.
 """
 
 from collections.abc import Callable, Sequence
@@ -30,6 +30,7 @@ def purge_expired_subjects(archive: Database, now: datetime, stop: Callable[[], 
     It works in short transactions, and calls ``stop`` between them to see whether to end early.
     """
     letters = DEAD_LETTERS.c
+    # Find the oldest dead letter. An erased one has no content left, and cannot be sent again.
     first = select(letters.dead_at).where(letters.state != ERASED).order_by(letters.dead_at)
     with archive.reading() as connection:
         before = min(now, instant(connection.scalar(first.limit(1))) or now)
@@ -48,6 +49,7 @@ def _purge(archive: Database, family: str, before: datetime, stop: Callable[[], 
             expired = _expired(connection, subjects, before)
         if expired:
             with archive.writing() as connection:
+                # Called only for its lock, which keeps other writers out of the change log.
                 last_change(connection, lock=True)
                 expired = _expired(connection, expired, before)  # one may have been renewed
                 chosen = among(connection, CHANGE_LOG.c.subject, expired)

@@ -84,8 +84,8 @@ class PrefetchQueue(Queue):
 class LimitedMessage(pyamqp.Message):
     """A message that refuses a compressed body, and JSON that is nested too deeply.
 
-    Kombu decompresses without a limit, before anybody has seen the message: 337 bytes of bzip2
-    become 0.9 GB (``kombu.message.Message``).
+    Kombu decompresses without a limit, before any of Notify's code sees the message, and 337 bytes
+    of bzip2 can become 0.9 GB (``kombu.message.Message``).
     """
 
     def __init__(self, message: Any, channel: Any = None, **options: Any) -> None:
@@ -161,6 +161,8 @@ class AmqpTransport(pyamqp.Transport):
         this machine trusts.
         """
         client: Any = self.client
+        # If the login or the certificate is refused, ``rotating`` reads these files again, and
+        # tries once more if they have changed.
         logins = rotating((client.password_file, client.transport_options.get("trusted")))
         try:
             return logins.call(

@@ -106,6 +106,7 @@ class QueueDepth:
 
     def counts(self, queue: str) -> QueueCounts | None:
         """Like ``ready``, with the number of consumers."""
+        # A connection is reused only up to a maximum age.
         if self._connection is not None and has_expired(self._connection.opened):
             self._connection.close()
             self._connection = None

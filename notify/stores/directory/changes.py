@@ -8,7 +8,9 @@ until the archiver has committed it (see ``stores.losses.sync``).
 
 An entry's fields are ``s`` (subject), ``a`` (action), ``b`` (author), ``m`` (mode), ``v`` (the
 fields written, as JSON) and ``n`` (the names of the fields deleted or kept, as JSON).
-``core.directory.changes`` defines the modes.
+The mode is "change", "replace" or "forget" for the Lua functions of those names below; the module
+``core.directory.changes`` defines all modes. "consent" in the keys is only a stored name: the log
+covers all of this data.
 """
 
 import json
@@ -28,7 +30,11 @@ def log_key(prefix: str) -> str:
 
 
 def state_key(prefix: str) -> str:
-    """Returns the key of the hash that tracks losses and restores; see ``loss_watch``."""
+    """Returns the key of the hash that tracks losses of data in Redis, and their restores.
+
+    Its field ``lost`` is set from when a loss is noticed until the restore; see the module
+    ``loss_watch``.
+    """
     return f"{prefix}:consent"
 
 

@@ -8,6 +8,10 @@ starts over.
 An edit is a list of entries for the change log, the history that is copied to the SQL archive. The
 new hash is computed from those entries by the same function that restores it from the archive, so
 the two agree.
+
+The hash has a field for each cause, and *summary fields* for the whole suppression, such as
+``reason``, ``source`` and ``since``. A method's argument ``by`` is the author of the change, as the
+history will show it. A *restore* rebuilds the hashes from the archive after Redis has lost data.
 """
 
 import json
@@ -36,6 +40,7 @@ from notify.stores.redis.connection import Command, Replication, SharedRedis
 
 _T = TypeVar("_T")
 _RESTORING: Final = "Redis has lost suppressions, and the archiver has not restored them yet"
+# The prefixes of the fields that an erasure keeps. They hold no personal data.
 _KEPT_IN_ERASURE: Final = ("reason", "source", "since", "scope", "locked")
 
 
@@ -55,8 +60,8 @@ class SuppressionEdit:
         self.now: datetime = instant(now)
         self.fields: dict[str, str] = dict(zip(flat[::2], flat[1::2], strict=True))
         self.marks: dict[str, str | None] = dict(zip(request.marks, marks, strict=True))
-        # Whether a disabled webhook endpoint has yet to be reported. The flag is stored in the
-        # hash, but is kept out of the change log.
+        # Notify sends a report when it suppresses a webhook URL. This flag says that the report is
+        # still due. It is stored in the hash, but is kept out of the change log.
         self.unreported = self.fields.pop("unreported", None) is not None
         self.unless_renewed_after: int | None = None
         """If set, nothing is written if the recipient is a push device that was registered again.
@@ -78,6 +83,7 @@ class SuppressionEdit:
         # A cause that is stored already is written again only for a later opt-out, such as a new
         # STOP.
         if same is None or (cause.opted_out_at or self.now) > (same.opted_out_at or self.now):
+            # If the API or an operator has added the cause, ``comment`` says who that was.
             author = {"api": f"api:{comment}", "operator": comment}.get(cause.source, cause.source)
             entry = entry_of(self.channel, cause, recipient, comment)
             self._log("suppressed", author, ChangeMode.SUPPRESS, set=entry)
@@ -110,6 +116,7 @@ class SuppressionEdit:
         Returns whether there is a suppression. The change is logged even if there is none, because
         the archive may have a history to erase.
         """
+        # The hash's field ``by`` holds the comment, and is unrelated to the argument ``by``.
         erased = {"recipient": ERASED, "by": ""}
         # A protected cause is an opt-out or a complaint. It has an ``origin`` if it was imported,
         # or comes from an old release.
@@ -124,6 +131,7 @@ class SuppressionEdit:
     def encode(self) -> str:
         """Encodes the changes, the new hash and the changed marks for the Lua script ``WRITE``."""
         changes = [(e.action, e.by, e.mode, e.set, e.unset or e.keep) for e in self.changes]
+        # An empty value tells the script to leave a mark alone.
         marks = [v if v != self._marks_read[name] else "" for name, v in self.marks.items()]
         fields = self.fields | ({"unreported": "1"} if self.unreported and self.fields else {})
         return json.dumps((changes, fields, marks), ensure_ascii=False)
@@ -210,6 +218,7 @@ class SuppressionEditor:
         results: list[_T | None] = [None] * len(requests)
         pending = dict(enumerate(requests))
         while pending:
+            # Read, decide and write. A request whose hash has changed in between stays pending.
             reads = {number: self._read(each) for number, each in pending.items()}
             self._redis.execute(*reads.values())
             writes: dict[int, Command[int]] = {}

@@ -9,12 +9,25 @@ These are the keys below the prefix. All of them expire, and those with the same
     digest:ID            a hash that describes the digest
     digest-items:ID      the newest items' ids and variables, sorted by their creation time
     digest-spare:ID      the same for the next older ones, which replace withdrawn items
-    digest-members:ID    a ``Member`` for every item, by its id
+    digest-members:ID    every item's labels and times, needed to cancel it, by the item's id
     digest-withdrawn:ID  the ids of the items that were cancelled
     digest-read:ID       the ids of the items that the person has read in the inbox
     digest-open:GROUP    the id of the digest that takes a group's new items
     digest-of:ITEM       the id of the digest that an item has joined, and when
     digests-for:PERSON   the ids of a person's digests, sorted by their expiry
+
+PERSON is the hash of the person's id. A digest is sent by a queued message of its own, its *run*,
+which waits in RabbitMQ until the digest is due. The hash ``digest:ID`` has these fields:
+
+    group, person        the GROUP and the PERSON of its keys
+    workflow, priority   the template and the priority of the item that opened it
+    opened, due, closed  when it was opened, is to be sent, and was closed
+    expiry               when its keys expire
+    count                the number of its items, including those that it does not show
+    published, queued    1 once RabbitMQ has confirmed its run, and the time of that
+    resumed              when a recovery last published its lost run again
+    route                the recipient and other fields to rebuild a lost run from, while it is open
+    splits               how many digests have been split off from it
 """
 
 from typing import Final
@@ -89,7 +102,10 @@ return id and describe(id)
 # Adds an item to its group's open digest, or opens a new digest, and replies like MEMBERSHIP. An
 # item joins only once. Returns nothing if the person was erased after the item was created.
 # KEYS: the hash that stores the person.
-# ARGV: see ``DigestStore.join``
+# ARGV: as named in the first line below. ``new_id`` is the id for a new digest, and ``member`` is
+# the item's entry in digest-members. ``avoid`` is "", or the id of an open digest that must not be
+# joined, for example because it was cancelled. ``retention`` is for how long the keys are kept
+# after the digest is due.
 JOIN: Final = Script(
     _PRELUDE
     + """
@@ -128,7 +144,7 @@ return membership(item)
 )
 
 # Records that RabbitMQ has confirmed the message that will send the digest.
-# ARGV: the digest's id, and the time if a recovery has published that message again
+# ARGV: the digest's id, and the value for its field ``resumed``, or "" to leave that field alone
 MARK_PUBLISHED: Final = Script(
     _PRELUDE
     + """
@@ -209,8 +225,9 @@ if joined and joined[2][1] == id then redis.call('DEL', key('digest-of', item)) 
 """
 )
 
-# Moves items to a new, closed digest with the id "ID-NUMBER", and returns the original digest. It
-# changes nothing unless NUMBER is the next in turn, so it is safe to repeat.
+# Moves items to a new, closed digest with the id "ID-NUMBER", and returns the original digest. This
+# is needed if no single version of the template fits all items. Nothing changes unless NUMBER is
+# one more than the field ``splits``, so the script is safe to repeat.
 # ARGV: ID, NUMBER, and the ids of the items
 SPLIT: Final = Script(
     _PRELUDE

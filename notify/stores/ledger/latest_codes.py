@@ -31,7 +31,7 @@ end
 
 
 class LatestCodes:
-    """Builds the Redis commands, which workers send along with a claim or an attempt's outcome."""
+    """Builds the Redis commands, which a worker adds to its round trips before and after a send."""
 
     def __init__(self, prefix: str) -> None:
         self._prefix = prefix

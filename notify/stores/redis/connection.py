@@ -46,7 +46,8 @@ _MAX_CONNECTIONS: Final = 2**31
 _COUNT_REPLICAS_EVERY: Final = 5.0
 _UNENCODABLE: Final = (UnicodeEncodeError, redis.DataError)
 # The ledger's Lua scripts fail with "ledger-is-KEY" if the ledger is being moved, or is on another
-# server than the process expects. These are the messages for operators; see ``ledger.moving``.
+# server than the process expects. KEY says where it is: "home" is the main Redis, as opposed to a
+# Redis Cluster. The values are the messages for operators; see the module ``ledger.moving``.
 _CLOSED: Final = {
     "moving": "the ledger is being moved; if that was interrupted, repeat notify ledger move",
     "cluster": "the ledger is on a cluster: set redis.cluster_url",
@@ -160,6 +161,7 @@ class SharedRedis:
                 [each.commands[:-1] if waiting else each.commands for each in calls],
                 texts=any(each.texts for each in calls),
             )
+            # Of the calls' ``WAIT`` commands, send the one that asks for the most replicas.
             wait = [max(each.commands[-1].args for each in calls)] if waiting else []
             replies = pipelined(self.client, [*trip.commands(), *wait])
             waited = [replies.pop()] if waiting else []
@@ -223,7 +225,7 @@ class Replication:
     Redis replicates asynchronously. If only the primary has a worker's claim (its exclusive right
     to send a notification), a failover loses the claim, and the notification could be sent twice.
     ``WAIT`` makes that unlikely, but not impossible (https://redis.io/docs/latest/commands/wait/).
-    The ledger detects such a loss with a counter; see ``ledger.scripts``.
+    The ledger detects such a loss with a counter; see the module ``ledger.scripts``.
 
     ``wanted`` is the number of replicas to wait for. None means one if the server has any replica.
     """
@@ -322,6 +324,7 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
         master = sentinels.master_for(found.master, _Client, connection_class=managed, **options)
         master.sentinel_clients = sentinels.sentinels
         client = master
+    # The C library hiredis can read such bytes as surrogates, but cannot write them back.
     if errors == "surrogateescape":
         write_without_hiredis(client)
     return client
@@ -425,6 +428,7 @@ def _unavailable(client: redis.Redis, error: redis.RedisError) -> LedgerUnavaila
         cause = getattr(error.__context__, "strerror", None)
         problem = f"{type(error).__name__} at {_address(client)}"
         unavailable = LedgerUnavailable(f"{problem}: {cause}" if cause else problem, server="Redis")
+        # A lasting error is one that waiting will not cure.
         return unavailable.lasting_if(isinstance(error, redis.AuthenticationError))
     # A server's refusal starts with its kind (OOM, NOAUTH); the rest may quote a command with its
     # values.

@@ -27,6 +27,7 @@ WITHOUT_POLICY: Final = (
     "if your service hides it, choose noeviction there and set redis.assume_noeviction = true"
 )
 SKIPS_FSYNC: Final = "no-appendfsync-on-rewrite"
+# The pattern for CONFIG GET that matches both ``appendfsync`` and the setting above.
 FSYNC_SETTINGS: Final = "*appendfsync*"
 
 _UNCONFIRMED: Final = "cannot confirm that Redis has written to disk"
@@ -43,6 +44,8 @@ def check_can_keep(redis: SharedRedis, settings: RedisSettings) -> None:
     with translated(redis.client):
         if settings.durability == "disk" and appends(redis.client) is False:
             problem = f"nothing would keep it: Redis has no append-only file; {WITHOUT_FILE}"
+            # "at" is the field of a one-off schedule that has its time, and errors begin with the
+            # field.
             raise LedgerUnavailable(f"at: {problem}", not_durable=True)
 
 

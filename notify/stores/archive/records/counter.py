@@ -29,6 +29,8 @@ _PAGE: Final = 1000
 # No archive uses numbers this fast. So the current time in seconds, multiplied by this, is above
 # every number that the archive had used before it was restored.
 _NUMBERS_PER_SECOND: Final = 10_000_000
+# The table ``META`` has named numbers. The counter is its row ``LAST_RECORD``, which the condition
+# ``CHANGES`` selects, and the archive's checkpoint is its row ``CHECKPOINT``.
 _OTHER_ROW: Final = META.alias("counter")
 _COUNTER: Final = (
     select(_OTHER_ROW.c.value).where(_OTHER_ROW.c.name == LAST_RECORD).scalar_subquery()
@@ -79,15 +81,19 @@ def advance_counter(archive: Database, known: int, since: datetime | None) -> It
     after each page.
     """
     columns = NOTIFICATIONS.c
+    # Step 1: find the number after which records must be renumbered.
     with archive.reading() as connection:
         after = read_checkpoint(connection)
         if since is not None:
             first = select(func.min(columns.change)).where(columns.changed_at >= micros(since))
             after = min(after, (connection.scalar(first) or after + 1) - 1)
+    # Step 2: make the counter jump. ``lock_records`` keeps other writers out, and returns the
+    # counter.
     with archive.writing() as connection:
         last = lock_records(connection)
         start = max(last, known + _NUMBERS_PER_SECOND, int(time.time() * _NUMBERS_PER_SECOND))
         connection.execute(update(META).where(CHANGES).values(value=start))
+    # Step 3: give the records between ``after`` and the old counter new numbers, in their order.
     page = select(columns.seq, columns.change).order_by(columns.change).limit(_PAGE)
     while True:
         with archive.writing() as connection:

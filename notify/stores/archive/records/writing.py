@@ -7,8 +7,21 @@ what is new, and updates the sums for charts and the outbox of callbacks in the 
 
 Every change gets a number. A writer locks a counter until it commits, and numbers its changes from
 that counter. The numbers therefore follow the order of the commits, and a reader that continues
-from the last number misses nothing. ``turns`` keeps that order for several writers at once, each of
-which locks only some *partitions* of the ids.
+from the last number misses nothing.
+
+Terms from other modules:
+
+- A *turn* (module ``turns``) is a transaction that locks only some *partitions* (groups of ids, by
+  hash), so that several can write at once. It gets its own block of change numbers.
+- A *receipt* is a provider's report on a sent message. It stays ``unmatched`` until its record has
+  arrived.
+- A *dead letter* is the stored copy of a failed notification. A *replay* sends it again, as the
+  next generation.
+- A *callback* is a webhook that tells an application of a new state. It waits in an outbox table.
+- ``DEAD_STATES`` are cancelled, failed and unknown: no provider is known to have the notification.
+- ``STATES`` orders the states by progress: waiting, the dead states, routed (a finished workflow),
+  skipped, sent, delivered, undelivered.
+- ``delivery_changes`` collects changes to the sums of deliveries, and writes them together.
 """
 
 import json
@@ -91,7 +104,9 @@ _COUNT: Final = update(META).where(CHANGES)
 def lock_records(connection: Connection) -> int:
     """Keeps other writers out until the transaction ends, and returns the last change's number.
 
-    Call it before locking any dead letter, or a receipt that closes that letter would deadlock.
+    Call it before locking any dead letter. Saving a receipt takes this lock first and may then
+    update the dead letter, so the opposite order could deadlock.
+
     A *turn* (``WriteTurn``) is a transaction that runs in parallel with other writers. It has
     already locked its own partitions and has its own block of numbers, so nothing more is locked.
     """
@@ -184,6 +199,7 @@ def save_receipts(
     if turn and any(partition_of(id) not in turn.partitions for id in ids):
         raise NeedsAllPartitions
     stored = _StoredRecords(connection, ids)
+    # ``settled`` are the records as the receipts change them. They are not saved yet.
     with delivery_changes(connection) as deliveries:
         settled = insert_receipts(connection, new, stored.known, deliveries.add_complaint, sharing)
     # A receipt that lacks the notification's id may belong to any partition, so another writer may
@@ -256,6 +272,7 @@ def _merge(
         if generations and any(_is_later_use(other, record) for other in generations.values()):
             continue
         for other in [each for each in generations.values() if _is_later_use(record, each)]:
+            # Detach the new notification's receipts from the old record, so that they outlive it.
             release_receipts(connection, record)
             delete_records(connection, [other.id], columns.generation == other.generation)
             del generations[other.generation], numbers[other.id, other.generation]
@@ -326,6 +343,7 @@ def _with_first_deliveries(
     for record in records:
         yield record
         if len(known[record.id]) > 1 and (delivered := with_first_delivery(known[record.id])):
+            # If the second try has left a dead letter, mark that as delivered too.
             close_letter(connection, delivered)
             yield delivered
 
@@ -388,6 +406,8 @@ def _progress(record: NotificationRecord) -> tuple[int, datetime]:
     """
     withdrawn = record.state is State.CANCELLED and left_its_digest(record.attempts)
     expired = lacks_its_items(record) and record.kind is Kind.RUN
+    # ``ranked_as`` is the state, except that it swaps delivered and undelivered on a channel where
+    # a delivery outranks a failure, such as WhatsApp.
     place = len(STATES) if withdrawn or expired else STATES.index(record.ranked_as)
     return place, record.changed_at
 
@@ -403,7 +423,8 @@ def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool
         # ``other`` was scheduled, and then lost from Redis. Repeating its request schedules it
         # again, with the original time of acceptance and in the same generation.
         return record.generation == other.generation and record.changed_at > other.changed_at
-    # The publisher's clock may be ahead.
+    # ``created_at`` is by the publisher's clock, which may be ahead, so cap it at the outcome's
+    # time.
     accepted = min(record.created_at, record.sent_at or record.changed_at)
     return (
         record.generation <= other.generation

@@ -52,6 +52,7 @@ class LateLetters:
         # is the person to whom a workflow sent it, ``listed`` are the people whom a broadcast
         # lists, and ``about`` is explained at ``_check_step``.
         heads = self._archive.heads(stores.erasures.checked())
+        # After a loss of data, Redis may lack erasures. Check nothing until it has them again.
         if not heads or not redis_has_all_erasures(stores):
             return False
         # Addresses and people are erased separately, so read the times of both.
@@ -75,8 +76,9 @@ class LateLetters:
     def _check_step(self, head: LetterHead, about: Person) -> None:
         """Erases a letter that went to somebody else but is about a person who has been erased.
 
-        Such a letter is a step of a sequence, such as an escalation to a colleague. It is erased if
-        it is older than the erasure of ``about``, the person for whom the sequence was started.
+        Such a letter is a step of a sequence (notifications that are planned together for one
+        person), such as an escalation to a colleague. It is erased if it is older than the erasure
+        of ``about``, the person for whom the sequence was started.
         """
         for row in self._stores.dead_letters.get(head.seq):
             if about.erased_since(row.letter.created_at):

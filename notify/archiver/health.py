@@ -36,6 +36,9 @@ def is_archive_restored(stores: Stores) -> bool:
 
 
 def _shows_restore(redis: LogPage, archived: Mapping[str, int]) -> bool:
+    # The checkpoint is the number of a recent change to the records. It is stored first in the
+    # archive and then in Redis, so the archive's is lower only if the archive was restored or
+    # replaced.
     is_older = archived.get(CHECKPOINT, 0) < redis.records_checkpoint
     return is_older or is_another_archive(redis.archive, archived)
 

@@ -105,6 +105,7 @@ class InboxArchive:
         if not items:
             return {}
         try:
+            # This raises while Redis, after a loss of data, may not know of every erasure.
             require_all_erasures(self._stores)
             people = self._people.get_many({each.person_key for each in items})
             deleted = self._deletions.cover(

@@ -41,7 +41,7 @@ class Poll:
     checked_letter: int
     may_have_records: bool
     may_be_behind: bool
-    """Whether Redis may have lost results that the archive has. Always true on a cluster."""
+    """Whether Redis may have lost outcomes that the archive has. Always true on a cluster."""
 
 
 def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:
@@ -55,8 +55,9 @@ def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:
     partitions = stores.ledger.partitions
     records = Command[int]("XLEN", partitions.home.stream, read_only=True)
     # The archive has the last value of a counter that is known to be durable in Redis, so a lower
-    # value in Redis proves a loss. ``check`` compares them, and executes the three reads in the
-    # same round trip. After such a loss, ``is_held`` is true until the data has been restored.
+    # value in Redis proves a loss. ``check`` compares the two values, and executes the commands
+    # ``page``, ``checked`` and ``records`` in the same round trip. After such a loss, ``is_held``
+    # is true until the data has been restored.
     watch.remember_durable(archive.meta.get(COUNTER, 0))
     watch.check(page, checked, records)
     return Poll(
@@ -127,7 +128,10 @@ class Poller:
             self._poll_now.clear()
 
     def _cover_slow_polls(self, on_alive: Callable[[], None]) -> None:
-        """Wakes all jobs while a poll hangs, since most need only some tables or only one store."""
+        """Wakes all jobs while a poll hangs.
+
+        The table or the store that blocks the poll may be one that a job does not need.
+        """
         while not self.stop.wait(_INTERVAL):
             on_alive()
             if time.monotonic() > self._overdue_at:

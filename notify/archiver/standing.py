@@ -3,9 +3,16 @@
 An archiver moves data from Redis and RabbitMQ into the archive, an SQL database. The Redis of a
 site (one installation of Notify) belongs to exactly one archive, and stores that archive's
 identity. An archiver that is configured with another archive would split the site's data between
-the two. This module gathers what Redis and the archive know, asks ``ownership`` for a verdict, and
-lets the archiver start, wait or stop. It also renews the archiver's note in Redis, a sign of life
-by which other archivers detect a conflict.
+the two. This module gathers what Redis and the archive know, asks the module ``ownership`` for a
+verdict, and lets the archiver start, wait or stop. It also renews the archiver's note in Redis, a
+sign of life by which other archivers detect a conflict.
+
+The verdicts are:
+
+    MayWork       Redis belongs to no other archive
+    KeepLooking   another archiver may be alive or starting, so check again shortly
+    NeedsRedis    the archive is new, and Redis, which must confirm it, is unavailable
+    OtherArchive  Redis belongs to another archive; ``rivals`` are the archivers that use that one
 """
 
 import logging
@@ -94,14 +101,18 @@ class ArchiverStanding:
         # All is well if Redis belongs to this archive, or to none yet.
         if stores.change_sync.read(limit=1).archive in (None, own.identity):
             return MayWork()
-        # Read the identity again, in case the archive has been replaced. Then give way only if
-        # archivers are working elsewhere with the archive to which Redis belongs.
+        # Redis names another archive. Read this archive's identity again, in case it has been
+        # replaced. This archiver must stop only if there are ``owners``: archivers that are working
+        # elsewhere with the archive to which Redis belongs.
         self._working = own = self._describe(ensure_identity(self._stores.database))
         owners = stores.archivers.read().owners(own.identity, own.location)
         return OtherArchive(rivals=tuple(owners)) if owners else MayWork()
 
     def require(self) -> None:
-        """Raises ``Unavailable`` unless this archiver may store its archive's identity in Redis."""
+        """Raises ``Unavailable`` unless this archiver may work.
+
+        Jobs call this before they store the archive's identity in Redis, which binds Redis to it.
+        """
         if not isinstance(verdict := self.check(), MayWork):
             raise StoreUnavailable(verdict.reason)
 
@@ -183,7 +194,8 @@ class ArchiverStanding:
         """
         try:
             own, roll = self._describe(meta), self._stores.archivers.read()
-        # Start watching the notes afresh, since other archivers could not renew theirs either.
+        # Other archivers cannot renew their notes during the outage either, so an unchanged note
+        # would not show that its archiver is dead. Start watching the notes afresh.
         except Unavailable:
             self._first_look, self._has_seen_outage = None, True
             raise

@@ -22,8 +22,9 @@ from notify.formats.recipients.identity import hash_recipient
 from notify.stores.directory.suppressions import RecipientStatus, SuppressionList
 from notify.stores.ledger import BATCH
 
-# The labels that a separate email does not inherit. It keeps those of its batch, so that cancelling
-# the batch stops it too.
+# The labels that a separate email does not inherit: those that tie the original to its run or
+# schedule (``NOT_RESENT``). It keeps the labels of its batch, so that cancelling the batch stops it
+# too.
 _DROPPED_LABELS: Final = {*labels_with(LabelRule.NOT_RESENT)} - {BATCH, IN_BATCH}
 
 
@@ -68,8 +69,12 @@ class Copies:
             if (reason := self._why_left_out(mailbox.address, lookup.reply))
         ]
         if isinstance(outcome, DeliveryFailure):
+            # ``about_recipient`` means that the failure certainly concerns the main recipient.
+            # Without it, any copy that was sent along may be the cause.
             if len(suppressed) < len(self._copies) and not outcome.about_recipient:
                 outcome.suppress = False
+            # ``COPIES_SENT`` says that the provider refused the main recipient but took every copy.
+            # The provider does not know of the copies that were left out here.
             if suppressed and outcome.code == COPIES_SENT:
                 outcome.code = SOME_COPIES_SENT
             return outcome
@@ -109,6 +114,7 @@ class Copies:
         )
 
     def _why_left_out(self, address: str, status: RecipientStatus) -> Reason | None:
+        # ``status`` is a pair: the address's suppression, if any, and whether it was erased.
         if any(status):
             return Reason.ERASED if status.erased else Reason.SUPPRESSED
         if self._allowlist and not self._allowlist.allows(self._notification.channel, address):

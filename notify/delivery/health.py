@@ -9,6 +9,14 @@ cap* limits how much it sends in a day.
 The queues of a channel share one ``ProviderHealth``. It collects the outcomes of sends in samples,
 and once a second reports them to Redis and reads back the resulting states. So choosing a provider
 without rate limits needs no round trip to Redis.
+
+A failure in a streak has a ``FailureKind``, also called its evidence. These kinds matter here:
+
+    OUTAGE     no connection, or a server error
+    SILENCE    no response, so that the outcome is unknown
+    LIMITED    a rate limit
+    ACCOUNT    a refusal that blames the account with which the message was sent
+    RECIPIENT  a refusal that blames the recipient or the content
 """
 
 import logging
@@ -41,8 +49,8 @@ from notify.stores.limits.values import SendResult
 
 log = logging.getLogger(__name__)
 
-# After this many failures the report is sent at once, because every second's delay would bring
-# more.
+# After this many failures the report to Redis is made at once, because the workers go on using the
+# provider until they learn of its failures.
 _MANY_FAILURES: Final = 5
 # How long to wait before asking again for a trial permit that another worker has.
 _PERMIT_RETRY: Final = 1.0
@@ -84,11 +92,13 @@ def breaker_result(outcome: Outcome, first_attempt: bool) -> SendResult:
 
     "ok" means that the provider works, even if this message has failed. "failed" is an outage,
     "refused" a refusal of the site's vendor account, and "error" an error that the message itself
-    may have caused. Such an error counts as "refused" if the message has failed before.
+    may have caused. Such an error counts as "refused" if the message has failed before, because the
+    message is then the likely cause.
 
     A rate limit is no outage, because a campaign can cause it, and slowing down deals with it. A
     limit on connections or logins does count as an outage.
     """
+    # ``fault`` says who is to blame: this message, the vendor account, or an outage.
     if isinstance(outcome, Accepted) or outcome.fault is FaultScope.MESSAGE:
         return "ok"
     if outcome.limits_vendor_account or outcome.fault is FaultScope.ACCOUNT:
@@ -137,9 +147,11 @@ class ProviderHealth:
         self._lease = lease
         self._clock = clock
         self._states = {name: ProviderState() for name in self._providers}
+        # The providers that have recently asked for a lower sending rate.
         self._slowed: set[str] = set()
         self._derive_statuses()
         self._permit_lock = Lock()
+        # By provider, the earliest time at which this worker asks for another trial permit.
         self._next_permit: dict[str, float] = {}
         self._samples_lock = threading.Lock()
         self._samples = {name: Sample() for name in self._providers}
@@ -253,14 +265,15 @@ class ProviderHealth:
     ) -> None:
         """Adds a failed attempt to the provider's streaks. Call it once the next step is decided.
 
-        A second try (an undelivered message, sent through another provider) does not count, because
-        a standby provider may get nothing else, and these often go to dead numbers. Nor does a
-        message that the provider blocked on purpose, or an attack would be moved to the standby.
+        A second try (an undelivered message, sent through another provider) does not count. Second
+        tries often go to dead numbers, and a standby provider that gets no other messages would
+        seem to be failing. Nor does a message count that the provider blocked on purpose, as for
+        suspected fraud, because a streak would move the fraudulent traffic to the standby.
 
         ``overdue`` says that the notification was given up, or has been retried for minutes, so
-        that a rate limit or greylisting no longer counts as brief. ``retry_in`` is the seconds
-        until the retry. With ``used_up_deadline``, the attempt took nearly all of its time, and
-        counts like a timeout.
+        that a rate limit or greylisting is no longer excused as a passing problem. ``retry_in`` is
+        the seconds until the retry. With ``used_up_deadline``, the attempt took nearly all of its
+        time, and counts like a timeout.
         """
         if (route := reservation.route) is None or envelope.is_second_try or failure.is_blocked:
             return
@@ -281,7 +294,9 @@ class ProviderHealth:
                 of_any_route=of_any_route,
             )
             is_news = len(results.failures) == _MANY_FAILURES
-        # Report early if this may be a new streak, so that other workers avoid the provider too.
+        # Report early if the unreported failures reach ``_MANY_FAILURES`` and the route has no
+        # known streak. This may be a new one, and the report lets other workers avoid the provider
+        # too.
         if is_news and evidence is not FailureKind.RECIPIENT and not self.against(route):
             self._report_soon()
 

@@ -4,7 +4,8 @@ A provider may accept a message and later report it as undelivered. If the chann
 ``[second_try]`` settings allow it, the worker stores a copy of each accepted message for a short
 time, and the archiver process queues that copy when such a report arrives. The delivery pipeline
 asks this module which messages get a copy, which providers may send it, and how a second try ends
-that could not be sent. ``core.lifecycle.second_tries`` has the shared rules.
+that could not be sent. The module ``core.lifecycle.second_tries`` has the rules that the worker
+shares with the archiver.
 """
 
 from collections.abc import Callable, Collection
@@ -96,7 +97,7 @@ def ends_second_try_unsent(envelope: Envelope, last: Outcome, step: NextStep) ->
 def leaves_first_try(envelope: Envelope, last: Outcome) -> bool:
     """Whether the message keeps the status of its first try, because the second was not sent.
 
-    If the recipient's data was erased, it does not.
+    The first try's status is not kept if the second was stopped by the recipient's erasure.
     """
     is_unsent = not isinstance(last, Accepted) and last.reason != Reason.ERASED
     return envelope.is_second_try and is_unsent

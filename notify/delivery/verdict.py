@@ -68,9 +68,11 @@ class ClaimFacts:
     envelope: Envelope
     now: datetime
     retentions: Retentions
+    """For how long Redis keeps the data that prevents a wrong send; see ``_too_old``."""
     recipient: RecipientStatus
+    """The address's ``suppression``, if any, and whether the address was ``erased``."""
     unreserved: PermanentFailure | None = None
-    """Why the worker holds no provider for this send, if it holds none.
+    """The failure that kept the worker from choosing a provider for this send, if any.
 
     For a message that a provider has reported as undelivered, this can also be the reason why no
     other provider may try it.
@@ -87,7 +89,9 @@ class ClaimFacts:
     subscriptions: Mapping[str, datetime] | None = None
     """Since when the person has followed the topics that led a broadcast to them."""
     endpoint: EndpointTarget | None = None
+    """For a webhook to a tenant's endpoint: that endpoint, and the suppression of its URL."""
     history: Sequence[Mapping[str, Any]] = ()
+    """The events that earlier attempts have recorded, such as a run's joining of a digest."""
     emptied: Reason | None = None
     """For a digest's message: why none of the notifications that it combines is still wanted."""
     needless: Skipped | None = None
@@ -156,7 +160,7 @@ def _too_old(facts: ClaimFacts) -> PermanentFailure | None:
     for guard in outlived(envelope, facts.now, facts.retentions, facts.history):
         # ``RUN_STEPS`` is a run's history of the steps that it has taken, and ``CLAIMS`` are the
         # ids that were already sent. An interrupted run may have published a message that its
-        # history lacks, so report the risk of a duplicate instead.
+        # history lacks. Its failure therefore names ``CLAIMS``, whose text warns of a duplicate.
         if guard is Guard.RUN_STEPS and facts.interrupted:
             guard = Guard.CLAIMS
         # A digest's age does not matter while Redis still has the notifications that it combines.
@@ -206,7 +210,8 @@ def _judge_plain(facts: ClaimFacts) -> Verdict:
 def _judge_message(facts: ClaimFacts) -> Verdict:
     """Checks a message that a run or a digest has made for one channel."""
     message, person, tenant = facts.envelope.notification, facts.person, facts.tenant
-    # The message has a run's labels but no person, so another program must have published it.
+    # If the labels name a run but no person, the message was published by another program, and is
+    # checked like a plain one.
     if person is None:
         return _erased(facts) or _stopped(facts) or _judge_plain(facts)
     # Ignore the erasure of an address that this person has now, because that erasure may have
@@ -253,7 +258,8 @@ def _judge_run(facts: ClaimFacts) -> Verdict:
 def _judge_event(facts: ClaimFacts) -> Verdict:
     """Checks an event before it is fanned out to its tenant's webhook endpoints."""
     failure = _stopped(facts)
-    # Report expiry only after the tenant is checked, so that a deleted tenant's event is skipped.
+    # Report expiry only after the tenant is checked, so that a deleted tenant's event is skipped,
+    # and leaves no dead letter.
     if failure and failure is not EXPIRED:
         return failure
     if facts.restoring:
@@ -295,6 +301,7 @@ def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
     if failure := ruled_out(facts.envelope.notification, facts.now, facts.allowed):
         return failure
     suppression = facts.recipient.suppression
+    # The lack of a provider is reported first, unless its own reason is a suppression.
     if suppression is None or (facts.unreserved and facts.unreserved.reason != Reason.SUPPRESSED):
         return facts.unreserved
     # A suppression is ``protected`` if it comes from the recipient's STOP or complaint. A ``scope``
@@ -312,6 +319,7 @@ def _emptied(facts: ClaimFacts) -> Skipped | None:
 
 
 def _lost_tenant(facts: ClaimFacts) -> PermanentFailure | None:
+    """Returns a failure if the notification's tenant is unknown or was deleted."""
     created_at = facts.envelope.notification.created_at
     return tenant_failure(facts.tenant, created_at) if facts.tenant else None
 

@@ -8,7 +8,7 @@ are:
 
     inbox-deleted:HASH    a time in microseconds; items that were accepted up to then are deleted.
                           HASH stands for a person and an item's id, or for a withdrawn sender
-    inbox-withdrawals     a sorted set of the ids whose withdrawal is unfinished, by its time
+    inbox-withdrawals     a sorted set of the ids whose withdrawal is unfinished, oldest first
 """
 
 import hashlib
@@ -70,8 +70,9 @@ class InboxDeletions:
         """Records the deletion of these items for ``keep`` seconds.
 
         An id can be used for a new item ``retention`` seconds after it was sent, and the deletion
-        must not apply to that new item. So it applies to the items that are accepted before then,
-        or before now if that is later. ``sent`` has the send times by id; the default is now.
+        must not apply to that new item. The deletion therefore covers only the items that are
+        accepted before the id becomes free, or before now if that is later. ``sent`` has the send
+        times by id; the default is now.
         """
         now, commands = site_now(), []
         for id in ids:

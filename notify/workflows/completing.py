@@ -10,6 +10,15 @@ The repeat takes no claim (the lock that a worker takes on an id), and the paren
 stays as it is. Each copy is claimed and checked like any notification, so only one is sent, and
 whatever has happened since the first request still applies. A child that has lost only its own
 descendants gets a copy too, which rebuilds those in turn.
+
+These values come from other modules:
+
+    LedgerEntry     the state that Redis has for one id
+    Copy            a notification to publish, its entry, and whether it goes to the bulk queue
+    Evaluation      what the router (which carries out workflows) knows about a run, for rendering
+    FixedStep       a step that a run has taken, with its messages' channels and recipients
+    FanOutProgress  how far a broadcast has got: ``after`` is the last member's key, ``due`` when
+                    it was first due, and ``moved`` whether its runs use the bulk queues
 """
 
 import logging
@@ -105,9 +114,10 @@ class Completion:
         copies = in_thread(
             lambda: [Copy(builders[e.id](priority, via), e, progress.moved) for e in wanted]
         )
-        # Queue a copy of the broadcast for the remaining pages. A worker may take that copy in
-        # place of an original that is still running, so the copy's cursor must not be ahead of the
-        # original's, or members would be skipped.
+        # Queue a copy of the broadcast for the remaining pages. If the original is still running, a
+        # worker may continue it from this copy. The copy's cursor must therefore not be ahead of
+        # the original's, or the members between them would be skipped. Without ``progress.due``,
+        # Redis has no cursor of the original, and all pages are walked.
         if page.end and (page.end < progress.after or not progress.due):
             via = replace(via, progress=replace(progress, after=page.end))
             rest = broadcast.evolve(priority=priority, via=via.to_dict())
@@ -125,6 +135,7 @@ class Completion:
         """Yields copies of the lost messages of a run or a digest, dated like the originals."""
         run = repeat.notification
         ids = self._ledger.run_messages(run.id) or message_ids(parent.attempts)
+        # ``own`` leaves out the ids that have been used for an unrelated notification.
         for record in self._ledger.children(run.id, run.content_hash, ids).own.values():
             # Check that the repeat is for the same person. If the parent's state was restored from
             # the SQL archive, any request with its id counts as a repeat, whatever its content.
@@ -187,6 +198,8 @@ def _former_step(
     }
     if id not in addresses:
         raise InvalidNotification(channel, "the person no longer has this address")
+    # Find the first step that sends on the channel. ``ALWAYS`` stands in for the number if the
+    # workflow sends on the channel outside its steps.
     number = next((n for n, each in enumerate(workflow.steps) if channel in each.send), None)
     ended = parent.changed_at
     step = FixedStep(

@@ -45,6 +45,11 @@ def cancelled_items(digest: Digest, stores: Stores) -> list[str]:
 def _unwanted(
     digest: Digest, person: Person, stores: Stores, counts: Callable[[datetime], bool]
 ) -> dict[str, Reason]:
+    """Like ``unwanted_items``, with only the cancellations whose time ``counts`` accepts.
+
+    Having been read counts only for an item with ``only_unread``. Items that were already taken out
+    of the digest (``withdrawn``) are not returned.
+    """
     found: dict[str, Reason] = {}
     only_unread: set[str] = set()
     for page in stores.digests.all_members(digest):
@@ -101,7 +106,8 @@ def _cancelled(
 ) -> Iterator[str]:
     """Yields the ids of the digest items that a cancellation covers.
 
-    ``counts`` selects the cancellations by their times.
+    ``counts`` selects the cancellations by their time, ``before``. An item's ``selectors`` are the
+    names by which a cancellation can refer to it, such as its id or its workflow.
     """
     own = {
         id: selectors(id, digest.workflow, each.labels, digest.person)

@@ -17,6 +17,15 @@ because the person has read them in the in-app inbox.
 
 If no single version of the template can render all items, the digest moves some of them to a second
 digest, called a part. That write must settle too.
+
+``Digests.evaluate`` takes an ``Evaluation``, the state of the router's current pass over a run. It
+returns a ``DigestOutcome``:
+
+    Waiting           evaluate the run again at the given time
+    Routed            the item has joined its digest, and its own run is over
+    Skipped           the run ends unsent, and nobody needs to act
+    PermanentFailure  the run ends as a dead letter; ``Skipped`` is a subclass
+    None              the run goes through the workflow's steps now
 """
 
 import hashlib
@@ -108,6 +117,8 @@ class Digests:
         membership = self._store.membership(run.id)
         # A run that is in no digest yet chooses a rule, and joins that rule's digest.
         if membership is None or self._leaves_a_lost_digest(evaluation, membership.digest):
+            # ``may_be_digested`` is false if the run's ``channels`` would leave the digest nothing
+            # to send.
             if not evaluation.may_be_digested or self._predates_the_digest(evaluation):
                 return None
             rule: DigestRule | None = rules[0]
@@ -132,10 +143,10 @@ class Digests:
     def end(self, envelope: Envelope, ending: PermanentFailure) -> None:
         """Cleans up after a digest that has failed or was skipped.
 
-        Withdraws its cancelled items, and deals with the parts that were split off from it. These
-        are normally published, and then meet the same obstacle themselves. But a cancellation of
-        the digest does not cover its parts, so in that case the items of unpublished parts are
-        withdrawn here.
+        Withdraws its cancelled items, and deals with the parts that were split off from it. The
+        parts are normally published, so that each is checked and ended like the digest. But a
+        cancellation of the digest does not cover its parts, so in that case the items of
+        unpublished parts are withdrawn here. ``ending`` is the failure or the skip.
         """
         run = envelope.notification
         digest = self._store.get(run.id)
@@ -157,8 +168,8 @@ class Digests:
     def _predates_the_digest(self, evaluation: Evaluation) -> bool:
         """Whether the run was accepted under another template version, and cannot be an item.
 
-        It cannot if no version with a digest accepts its variables, or if it has an expiry or
-        attachments.
+        Such a run may have been accepted before the workflow got its digest. It cannot be an item
+        if no version with a digest accepts its variables, or if it has an expiry or attachments.
         """
         if evaluation.run.template_version in (None, evaluation.template.version):
             return False
@@ -168,6 +179,7 @@ class Digests:
     def _join(
         self, evaluation: Evaluation, rule: DigestRule, retention: float
     ) -> Membership | None:
+        """Adds the run to its open digest, or to a new one. Returns None for an erased person."""
         item, template = evaluation.run, evaluation.template
         # Another program may have published the item over AMQP without validation. An invalid item
         # must fail now, by itself, and not later with the whole digest.
@@ -175,6 +187,8 @@ class Digests:
         fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
         if fitting is None:
             template.check_variables(evaluation.variables)
+        # Find the open digest of the items that belong with this one. If that digest will never be
+        # sent, ``avoid`` makes the store open a new one, with ``new_id`` and ``due``.
         by = _by_value(fitting or template, rule, evaluation.variables)
         group, application = _group(item, rule, by, evaluation.tenant), _application(item)
         current = self._store.open_digest(group)
@@ -201,6 +215,7 @@ class Digests:
         record = self._ledger.record(digest.id) if evaluation.envelope.generation > 1 else None
         if not (record and record.is_lost and self._store.withdraw(digest.id, id)):
             return False
+        # A withdrawn item may join another digest only after it has been released.
         self._store.release(digest.id, id)
         return True
 
@@ -209,6 +224,7 @@ class Digests:
 
         The timer is the digest's own run, which waits in RabbitMQ until the digest is due.
         """
+        # ``own`` are the names by which a cancellation could select the digest.
         own = selectors(
             digest.id, digest.workflow, digest_labels(evaluation.run.tenant), digest.person
         )
@@ -228,9 +244,11 @@ class Digests:
         The digest's opening is then durable too.
         """
         item, digest = evaluation.run, membership.digest
-        if membership.withdrawn:  # it has been replayed, or its cancellation was lifted
+        # A withdrawn item gets here if it was replayed, or if its cancellation was lifted.
+        if membership.withdrawn:
             return PermanentFailure(Reason.CANCELLED, "it was taken out of its digest")
-        if evaluation.state.read:  # perhaps before it joined
+        # The person may have read the item in the in-app inbox even before it joined.
+        if evaluation.state.read:
             self._store.mark_read([item.id])
         due = _local_time(digest, evaluation.zone)
         detail = f"joined a digest that is due at {due}"
@@ -303,6 +321,8 @@ class Digests:
             digest = self._store.get(digest.id) or digest
         if digest.count == 0:
             return Skipped(Reason.CANCELLED, "all its items were cancelled")
+        # The remaining unwanted items stay in the digest, but are not shown. If that leaves no
+        # item, ``_leave_out`` sets ``evaluation.emptied`` to the reason.
         left_out = _leave_out(evaluation, digest, unwanted)
         if evaluation.emptied and not has_begun:
             evaluation.record(*left_out_notes(unwanted))
@@ -319,6 +339,7 @@ class Digests:
         plural = "" if digest.count == 1 else "s"
         detail = f"closed with {digest.count} item{plural}"
         evaluation.record(HistoryEvent(HistoryKind.NOTE, detail, cause=Cause.CLOSED))
+        # Give the items and their total number to the templates.
         evaluation.show(items, digest.count - len(left_out))
         return None
 
@@ -343,9 +364,9 @@ class Digests:
 def _leave_out(evaluation: Evaluation, digest: Digest, unwanted: Mapping[str, Reason]) -> set[str]:
     """Returns the ids of the items that a digest no longer shows, and updates the evaluation.
 
-    If no item remains, the digest takes no further step. Its current step's messages may still have
-    to be published, so only the items that earlier steps left out are returned. The workers then
-    drop those messages before sending.
+    If no item remains, the digest takes no further step. But its current step's messages may still
+    have to be published, and cannot be rendered without items. So in that case only the items that
+    earlier steps left out are returned, and the workers drop those messages before sending.
     """
     events = (event for step in evaluation.state.steps for event in step.history)
     earlier = {id for event in events for id in left_out_items(event)}
@@ -391,6 +412,7 @@ def _by_value(template: Template, chosen: DigestRule, variables: Mapping[str, An
 
 
 def _passed(run: Notification) -> dict[str, Any]:
+    """Returns the fields that a run hands on to its messages, such as the sender."""
     return {name: value for name in PASSED_FIELDS if (value := getattr(run, name))}
 
 

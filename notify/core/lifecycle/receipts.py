@@ -20,7 +20,7 @@ from notify.errors import MessageError
 
 VERSION: Final = 1
 # Unless they are set, these fields are left out of the published message, and out of the hash by
-# which the archive recognizes a duplicate receipt.
+# which the archive recognizes a duplicate receipt. ``unwanted`` is never part of that hash.
 OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe", "tenant")
 _OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
 
@@ -59,10 +59,10 @@ class DeliveryReceipt:
     it.
 
     ``unsubscribe`` marks an event that is clearly an unsubscribe, which blocks fewer messages than
-    a complaint. Without ``suppress``, it is an opt-out of WhatsApp's marketing. ``unwanted`` marks
-    a message to a phone that the recipient has blocked or opted out of, and that must therefore not
-    be tried at another provider. ``tenant`` is set if the event came to the URL of that tenant's
-    account.
+    a complaint. An event with ``unsubscribe`` but without ``suppress`` is an opt-out of WhatsApp's
+    marketing messages. ``unwanted`` marks an SMS or WhatsApp message that was blocked, or that the
+    recipient has opted out of. Such a message must not be tried at another provider. ``tenant`` is
+    set if the event came to the URL of that tenant's account.
     """
 
     channel: str

@@ -38,7 +38,7 @@ Outbox = Table
 OUTBOXES: Final = (CALLBACKS, RESULT_CALLBACKS)
 """The two outbox tables, which have the same columns.
 
-The second is for the results of workflows, and ``records.result_callbacks`` fills it.
+The second is for the results of workflows, and the module ``records.result_callbacks`` fills it.
 """
 
 
@@ -66,6 +66,8 @@ class WaitingCallback:
 
 def insert_callbacks(connection: Connection, changes: Iterable[NotificationRecord]) -> None:
     """Stores a webhook for each of these changes whose notification names a callback."""
+    # ``is_reported`` is true for a record that names a callback, has an outcome, and is not itself
+    # a callback.
     rows = []
     for record in filter(is_reported, changes):
         # The record of an invalid message may have values that are not allowed in a webhook.
@@ -97,7 +99,8 @@ def add_opt_out_callback(
 ) -> None:
     """Stores the webhook that reports an opt-out to the record's application.
 
-    Nothing is stored if the outbox already has a webhook with the same id.
+    Nothing is stored if the outbox already has a webhook with the same id. ``identity`` goes into
+    that id, to tell apart several opt-outs with the same ``reason``.
     """
     if not is_reported(record):
         return

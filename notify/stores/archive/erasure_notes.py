@@ -59,6 +59,8 @@ def rebuild_notes(
         keys = {key for key, _ in found}
         marks = {subjects.get(ERASURE_MARKS + key) for key in keys}
         keys.update(each.partition(":")[2] for each, fields in subjects.items() if fields in marks)
+        # ``keys`` are all erased hashes, and ``people`` those of people's ids. ``mentions``, the
+        # dead letters that only mentioned the person, cannot be rebuilt.
         yield ErasureNote(
             at=at,
             actor=own[0].actor,

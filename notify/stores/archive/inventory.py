@@ -34,7 +34,8 @@ def table_names(connection: Connection) -> tuple[set[str], set[str]]:
     found = inspect(connection)
     schema = found.default_schema_name
     ours = tables = {*found.get_table_names(schema)}
-    # The tables of another schema version are not known here, so all tables count as Notify's.
+    # The tables of another schema version are not known here, so in that case all tables count as
+    # Notify's. ``kept_tables`` are obsolete tables that an upgrade has left in place.
     if migrations.version(connection) == migrations.NEWEST:
         ours = tables & {*METADATA.tables, *kept_tables(connection), "alembic_version"}
     views = {*found.get_view_names(schema), *found.get_materialized_view_names(schema)}

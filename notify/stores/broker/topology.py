@@ -91,8 +91,8 @@ class Topology:
         died; earlier versions do not wait. The policy shortens that wait. This is safe because a
         worker claims each notification in Redis before sending, so a second copy is not sent.
 
-        From 3.12 a policy can be limited to quorum queues. That is needed on Amazon MQ, which adds
-        ``ha-mode`` to any other policy, so that quorum queues ignore it.
+        From 3.12 a policy can be limited to quorum queues. Amazon MQ needs that limit: it adds
+        ``ha-mode`` to every policy without it, and quorum queues ignore a policy with ``ha-mode``.
         """
         redelivery = {"consumer-disconnected-timeout": 5000} if version >= (4, 3) else {}
         work = Policy(
@@ -122,8 +122,8 @@ def archiver_queues(
 ) -> tuple[str, ...]:
     """Returns the archiver's queues for an installation with these (channel, priority) pairs.
 
-    ``replies`` says whether a provider has a ``replies_callback``, and ``content`` whether a
-    channel archives the content of its messages.
+    ``replies`` says whether any provider passes recipients' replies on to an application, and
+    ``content`` whether a channel archives the content of its messages.
     """
     needed = {INBOX: any(channel == INBOX_CHANNEL for channel, _ in pairs), REPLIES: replies}
     needed[CONTENT] = content
@@ -144,7 +144,8 @@ def build(
         *(Exchange(name=name) for name in archived),
         Exchange(name=EXCHANGE),
         # A delayed message whose work queue is gone goes to the dead-letter queue. Otherwise it
-        # would stay at the head of its delay queue, and 32 such messages would stop that queue.
+        # would stay at the head of its delay queue, and RabbitMQ stops forwarding from a queue once
+        # 32 of its messages are stuck.
         Exchange(name=RETURN_EXCHANGE, arguments={"alternate-exchange": DEAD}),
     ]
     limits = {CONTENT: _CONTENT_LIMITS}

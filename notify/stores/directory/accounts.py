@@ -11,8 +11,9 @@ after repeated failures, sends through the account pause until a trial send succ
     PREFIX:account-health:ID   a hash from a provider to the health of the tenant's account, as
                                JSON, for the accounts that are failing or slowed down
 
-Accounts are written through the change log (``changes``), from which they can be restored, and the
-index of numbers is rebuilt from them. Losing the health only closes the breakers.
+Accounts are written through the change log (the module ``changes``), from which they can be
+restored, and the index of numbers is rebuilt from them. If Redis loses the accounts' health, the
+only effect is that their breakers close.
 """
 
 import json
@@ -120,7 +121,8 @@ return false
 )
 
 # The start of each script that updates an account's health. It ends the script if the account has
-# been stored again since the send. Times are stored as strings, which cjson does not round.
+# been stored again since the send that is being reported, because that send may have used old
+# credentials. Times are stored as strings, which cjson does not round.
 # KEYS: the tenant, and the health of its accounts.
 # ARGV: the provider, the ``changed_at`` of the account with which the caller has sent, and the
 # time.
@@ -261,6 +263,9 @@ class AccountStore:
         is_trial: bool,
     ) -> tuple[int, bool]:
         """Records a failed send, which adds ``failures`` to the account's consecutive failures.
+
+        ``failures`` is usually 1. It is 0 for a harmless failure, and higher for a denial of
+        access, which makes the account count as failing at once.
 
         ``result`` is "failed" for an outage, "" if the breaker ignores the failure, and anything
         else for a refusal. Returns the time since which the account has been failing (epoch

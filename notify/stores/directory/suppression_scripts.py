@@ -1,8 +1,8 @@
 """The Lua scripts that read and change the suppression list: the recipients not to send to.
 
-A suppression has one or more causes, such as a bounce or a STOP reply. ``suppression_edits``
-changes them with ``READ`` and ``WRITE``. A *streak* counts a recipient's failures since its last
-success, so that a webhook URL that keeps failing can be suppressed.
+A suppression has one or more causes, such as a bounce or a STOP reply. The module
+``suppression_edits`` changes them with ``READ`` and ``WRITE``. A *streak* counts a recipient's
+failures since its last success, so that a webhook URL that keeps failing can be suppressed.
 
 Times are microseconds. Unless a script's comment says otherwise, ARGV begins with the time (empty
 for the server's clock) and the hash of the recipient's address, and KEYS begin with:
@@ -61,8 +61,9 @@ end
 
 # Reads whether a recipient is suppressed or erased. Concurrent calls are merged into one run of the
 # script. Each call has only two keys: the entry, and the key with the time at which the address was
-# erased. Its reply is empty if neither exists. Otherwise it has the time of the erasure, or "", and
-# the entry's fields.
+# erased. ``unhindered`` is a shortcut for the usual case that no call's keys exist. A call's reply
+# is empty if neither of its keys exists. Otherwise the reply has the time of the erasure, or "",
+# and the entry's fields.
 STANDING: Final = GroupScript("""
 local unhindered = none_exists(1, 2)
 return for_each_member(function(k)
@@ -101,8 +102,9 @@ return {fingerprint, exact(clock()), restoring, flat, marks}
 # suppression) suppresses nothing, so the recipient is removed from ``entries``.
 #
 # ARGV[5] is a time or "". If the recipient is a push device that was registered after that time,
-# the reply is ``RENEWED``. The script finds the device's owner, whose hash has that time in the
-# field ``d:HASH``. It takes the keys' prefix from ``state``, whose key is ``PREFIX:consent``.
+# its token is valid again, and the reply is ``RENEWED``. The script finds the device's owner, whose
+# hash has the time of registration in the field ``d:HASH``. It takes the keys' prefix from
+# ``state``, whose key is ``PREFIX:consent``.
 WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + _PRELUDE

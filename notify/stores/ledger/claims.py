@@ -44,7 +44,7 @@ from notify.stores.redis.connection import Command, SharedRedis
 
 _encode: Final = reused_encoder()
 
-# The most cancellations that a worker caches for ``known_cancellation``.
+# The size limit of ``_cancellations_met``, the cache that ``known_cancellation`` reads.
 _MAX_MET: Final = 1000
 
 
@@ -77,7 +77,11 @@ class ClaimTerms:
 
     @cached_property
     def on_unknown(self) -> str:
-        """The rule for unknown outcomes, as the claim script reads it."""
+        """The rule for unknown outcomes, as the claim script reads it.
+
+        It is "archive" (make a dead letter), "resend", or the providers at which an attempt is
+        repeated, in the form ",a,b,".
+        """
         if not self.resend_unknown or self.resend_only == ():
             return "archive"
         return "resend" if self.resend_only is None else f",{','.join(self.resend_only)},"
@@ -167,8 +171,10 @@ class ClaimSteps(LedgerBase):
         # Registers this worker in Redis, so that claims lost in a restart can be noticed.
         self.worker_notes = WorkerNotes(self.partitions)
         self._suspensions = Suspensions(len(self.partitions.all), self._recover)
+        # The cancellations that this worker's claims have found, by what they select.
         self._cancellations_met: dict[str, Cancellation] = {}
-        # The claims that have failed but that Redis may have executed, by id and owner.
+        # The claims whose call raised an error although Redis may have granted them, by id and
+        # owner.
         self._unanswered: dict[tuple[str, str], Claimed] = {}
 
     def claim(
@@ -199,8 +205,12 @@ class ClaimSteps(LedgerBase):
         # Prepare the commands. Only a partition on a cluster has a ``place``, and its script cannot
         # see whether home has lost data, so a second command checks that.
         at_home = [self._check_home()] if partition.place else []
-        # A selector is a name that a cancellation can give, such as "template welcome".
+        # ``own`` are the selectors by which a cancellation could name this notification, such as
+        # "template welcome". ``tags`` hashes the selectors of its template and labels, which the
+        # record stores.
         own = selectors_of(notification)
+        # ``steps_seen`` and ``restore.known`` are the highest values that this process has seen of
+        # counters in Redis. If the script finds lower ones, Redis has lost data.
         script: Command[list[Any]] = scripts.CLAIM.command(
             record_and_note_keys(partition, id),
             (
@@ -237,9 +247,9 @@ class ClaimSteps(LedgerBase):
             lack = self.partitions.replicate(
                 "a claim", partition.own(script), *at_home, cancellations, *commands
             )
-            # The reply begins with two counters that never fall unless Redis loses data: the
-            # partition's writes, and the ``position`` in the log of changes to people and opt-outs.
-            # Both are remembered, to be compared at the next claim.
+            # The reply begins with those counters: the partition's writes, and the ``position`` in
+            # the log of changes to people and opt-outs. Remember them for the next claim.
+            # ``waiting`` says whether sends wait for a restore.
             position, waiting, *answer = partition.remember_steps(script.reply)
             if at_home:
                 position, waiting = at_home[0].reply
@@ -388,7 +398,11 @@ def lookup_details(envelope: Envelope) -> str:
 
 
 def _send_at(local_time: str) -> str:
-    """Converts a send time in the recipient's time zone to the form in ``Admission.identity``."""
+    """Converts a send time in the recipient's time zone to epoch seconds, as text.
+
+    The value serves to recognize a repeated request, and has the form that intake stores in
+    ``Admission.identity``. It is computed for the world's earliest time zone, ``FIRST_ZONE``.
+    """
     return str(instant_in(local_time, FIRST_ZONE).timestamp())
 
 

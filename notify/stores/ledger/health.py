@@ -66,8 +66,8 @@ class LedgerHealth:
     With a cluster, the server's statistics are those of the main Redis (``redis.url``), and the
     ledger's statistics cover the ``shards`` that answer.
 
-    ``report`` says whether any process has noticed a loss (``is_noticed``), and up to which loss an
-    operator has reviewed them with ``notify recover`` (``reviewed_until``).
+    ``report`` says whether any process has noticed a loss (``is_noticed``), and has the time of the
+    latest loss that an operator has reviewed with ``notify recover`` (``reviewed_until``).
     """
 
     intact_since: datetime | None
@@ -116,7 +116,8 @@ def read_health(partitions: Partitions, replicas: int | None, report: LossReport
     if not partitions.cluster:
         whole = _server_health(partitions, home, [_partition_health(partitions, home)])
         return replace(whole, report=report)
-    # With a cluster, the main Redis has no partition, and reports only since when it is intact.
+    # With a cluster, the main Redis has no partition. Its marker says only since when it has lost
+    # no key.
     since = partitions.run(home, scripts.READ_HOME, [home.marker])
     markers, shards = {home.prefix: PartitionHealth(intact_since=_instant(since))}, []
     for name, own in partitions.by_shard().items():
@@ -186,6 +187,7 @@ def check_servers(partitions: Partitions, needs: ServerNeeds) -> list[str]:
         if policy is None or persists is None:  # Counting the replicas needs INFO too.
             return problems
         replication = partitions.replication(server)
+        # ``wanted`` is the number of replicas that each write waits for.
         wanted, have = replication.awaited(), replication.connected()
         # Without an append-only file, only the replicas make a write durable. If their absence is
         # the only problem, the server counts as unavailable, and not as misconfigured.
@@ -198,7 +200,7 @@ def check_servers(partitions: Partitions, needs: ServerNeeds) -> list[str]:
     if problems:
         return problems
     if not partitions.cluster:
-        # This raises if the ledger has been moved to a cluster.
+        # Reading the marker raises an error if the ledger has been moved to a cluster.
         partitions.run(home, scripts.READ_MARKER, [home.marker])
         return []
     shards, errors = partitions.by_shard(), []
@@ -223,13 +225,19 @@ def check_settings(server: SharedRedis, needs: ServerNeeds) -> list[str]:
 def _read_settings(server: SharedRedis, needs: ServerNeeds) -> tuple[str | None, bool | None]:
     """Returns a server's eviction policy, and whether the server's persistence is sufficient.
 
-    Either is None if the server does not report it.
+    Either is None if ``needs`` requires it and the server does not report it. Without
+    ``needs.known_policy``, a policy that is not reported is assumed to be "noeviction".
     """
     policy = eviction_policy(server.client) or (None if needs.known_policy else "noeviction")
     return policy, appends(server.client) if needs.file else True
 
 
 def _judge_settings(policy: str | None, persists: bool | None) -> list[str]:
+    """Returns the problems with a result of ``_read_settings``.
+
+    ``WITHOUT_POLICY`` and ``WITHOUT_FILE`` are advice on the settings with which Notify accepts a
+    server that hides its policy, or has no append-only file.
+    """
     if policy is None or persists is None:
         lacking = "maxmemory-policy" if policy is None else "appendonly"
         otherwise = WITHOUT_POLICY if policy is None else WITHOUT_FILE

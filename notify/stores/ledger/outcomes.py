@@ -121,8 +121,10 @@ class OutcomeSteps(LedgerBase):
     ) -> bool:
         """Ends a second try that no provider has accepted, and restores the first try's record.
 
-        A second try sends an undelivered message again through another provider. The archiver gets
-        its failed attempts. If Redis's reply was lost, repeating the call returns False.
+        A second try sends an undelivered message again through another provider. The record is
+        written again as sent, with the first try's generation (``FIRST``) and provider
+        (``undelivered_by``). The archiver gets the second try's failed attempts. If Redis's reply
+        was lost, repeating the call returns False.
         """
         first, provider = replace(claim, generation=FIRST), envelope.undelivered_by
         text = _around_time(first, envelope.notification.content_hash, provider_parts(provider, ""))
@@ -152,7 +154,9 @@ class OutcomeSteps(LedgerBase):
         if history and history[-1].reason == Reason.ERASED:
             envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
         notification = envelope.notification
-        # Each message's id begins with the run's id, so only the rest is stored.
+        # Where a sent record has the provider and its message id, this one has the state, marked by
+        # the prefix ``CLOSED``, and the messages' ids. Each of these begins with the run's id, so
+        # only the rest is stored.
         suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
         text = _around_time(claim, content_hash, f"{scripts.CLOSED}{state}|{suffixes}")
         # Workflows are carried out by the router, whose name stands in for a provider's.
@@ -182,7 +186,9 @@ class OutcomeSteps(LedgerBase):
         If ``envelope`` is given, the archiver is told of the first retry of each generation (one
         send under the id), so that a stuck notification can be found by its recipient.
         """
-        if envelope and envelope.is_second_try:  # its first try's record stays the latest
+        # The archiver is not told of a second try's retry, so that the archive goes on showing the
+        # first try.
+        if envelope and envelope.is_second_try:
             envelope = None
         is_run = envelope is not None and envelope.notification.kind in WORKFLOW_KINDS
         provider = attempt.provider if attempt else ROUTER if is_run else ""
@@ -249,7 +255,10 @@ class OutcomeSteps(LedgerBase):
         if envelope is None or not self._max_backlog:
             return ""
         notification = envelope.notification
-        # The optional fields, each of which only some notifications have.
+        # The optional fields, each of which only some notifications have. ``parts`` is the number
+        # of parts of a long SMS, and ``copies`` says what became of an email's cc and bcc
+        # addresses. ``code`` is the response status of a tenant's webhook. ``record_sent`` explains
+        # ``route``, ``destination`` and ``second_try``.
         extras: dict[str, Any] = (
             {"parts": acceptance.parts} if acceptance and acceptance.parts else {}
         )
@@ -297,8 +306,9 @@ class OutcomeSteps(LedgerBase):
         self, partition: Partition, step: Command[list[Any]], commands: Sequence[Command[Any]]
     ) -> bool:
         """Runs a script that requires a claim. Returns False if the caller has lost the claim."""
-        # The caller repeats this call until the replicas have the outcome. Leave out the writes
-        # that an earlier call has executed, so that they do not count twice.
+        # The worker repeats this call until Redis's replicas have the outcome. A write that has a
+        # ``reply`` was executed by an earlier call, and is left out so that it does not count
+        # twice.
         pending = [each for each in commands if each.read_only or not hasattr(each, "reply")]
         # ``replicate`` executes the commands, and returns an error if too few replicas have them.
         if lack := self.partitions.replicate("an outcome", partition.own(step), *pending):

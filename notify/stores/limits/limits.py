@@ -9,6 +9,9 @@ A worker consults ``Limits`` before a send, and reports the result afterwards. T
 - each provider's circuit breaker, and its *streaks* of failures without a success (``report``)
 - the operator's mode for a provider: enabled, draining or disabled (``set_mode``)
 
+Each decision is made by a Lua script from the module ``scripts``, whose arguments this module
+prepares. A *trial* is a single send that tests whether a paused provider or receiver works again.
+
 A send within a provider's limits looks like this:
 
     answer = limits.reserve(provider_ref, settings, cost=1, priority="normal", lease=60)
@@ -60,7 +63,8 @@ _SILENT_URL = 3
 _SILENT_SERVER = 10
 # How long a notification waits while another notification is being sent as a trial.
 _TRIAL_WAIT = 1.0
-# Microseconds. If the clock is further than this behind the last ``instant``, it was set back.
+# ``Limits.instant`` keeps its results increasing unless the clock is this many microseconds behind
+# its last result, which means that the clock was set back.
 _SAME_INSTANT = 100_000
 
 Report = tuple[Mapping[str, Sample], Mapping[str, BreakerSettings]]
@@ -108,15 +112,16 @@ class Limits:
         The rate is divided into *slots*, the times at which sends may start. Slots are given out a
         little ahead, so that threads that wake up late do not lower the rate: 0.25 s ahead for
         normal notifications and 5 s for urgent ones. An urgent notification therefore waits only
-        for the slots that normal ones took within that quarter second, the last of which may be
-        long if its cost is high. Bulk notifications get no slot while a denied caller of another
-        priority waits to ask again.
+        for the slots that normal ones took within that quarter second. A slot's length grows with
+        its send's cost, so the last of those slots may end later. Bulk notifications get no slot
+        while a normal or urgent one has been denied and waits to ask again.
 
         ``cost`` is in the unit of the rate and the daily cap. The token that counts the send as in
         flight expires ``lease`` seconds after the slot.
         """
         token = f"{random.getrandbits(96):024x}"
-        # The script takes an empty argument for a limit that is not set.
+        # The script takes an empty argument for a limit that is not set. Each cap is passed twice:
+        # in full, and as the part that notifications other than urgent ones may use.
         rate = "" if limits.rate is None else limits.rate
         values: list[Any] = [self._now(), priority, _micros(lease), rate, limits.burst]
         for cap in (limits.concurrency, limits.daily):
@@ -206,6 +211,8 @@ class Limits:
         A used reservation only frees its place among the sends in flight. An unused one also gives
         back its slot and its part of the daily cap.
         """
+        # ``day`` is set if the reservation has charged the daily cap, and ``after`` if it has taken
+        # a slot.
         taken = granted.day or granted.after
         if limits.concurrency is None and not (unused and taken):
             return []
@@ -283,7 +290,7 @@ class Limits:
         """
         if not (keys := self._throttle_keys(channel, recipient, content_hash, settings, urgent)):
             return 0.0
-        # The script gets two lists of windows, where set: for all messages to the recipient, and
+        # The script gets up to two lists of windows: one for all messages to the recipient, and one
         # for those with the same content.
         values: list[Any] = [id, int(provisional)]
         for windows in filter(None, (settings.per_recipient, settings.same_content)):
@@ -365,6 +372,10 @@ class Limits:
         ``report_receiver_command`` or ``leave_receiver``, or after ``lease`` seconds.
         ``has_responded`` says that the URL answered its last send, in which case a pause of its
         whole server does not apply to it.
+
+        In the result, ``wait`` is the rest of a pause, ``suppressed`` says that the key ``unless``
+        exists, and ``silent`` that the URL's last send got no response. ``known`` says that Redis
+        has an entry for the URL or its server, so that even a success must be reported.
         """
         keys = self._receiver_keys(url) + ([] if unless is None else [unless])
         values = (_micros(lease), _micros(_TRIAL_WAIT), _micros(_LONGEST_PAUSE), int(has_responded))
@@ -435,14 +446,15 @@ class Limits:
     ) -> dict[str, ProviderState]:
         """Adds a process's recent results, and returns the states of all providers in ``settings``.
 
-        The results drive each provider's circuit breaker. A closed breaker opens as its settings
-        say. When its time is over it is half open, and lets one send through as a trial. A
-        successful trial closes the breaker, and a failed trial opens it again for twice as long.
-        The doubling is forgotten once the breaker has been closed for a whole window.
+        The results drive each provider's circuit breaker. A closed breaker opens when too many of
+        the sends within its ``window`` have failed. After ``open_for`` seconds it is half open, and
+        lets one send through as a trial. A successful trial closes the breaker, and a failed trial
+        opens it again for twice as long. The doubling is forgotten once the breaker has been closed
+        for a whole window.
 
-        If the provider refuses our vendor account in the trial, the breaker opens again for the
-        same time. If the breaker is open only for such refusals, or for errors that messages may
-        have caused, the success of an urgent send closes it too.
+        If the provider refuses the site's vendor account in the trial, the breaker opens again
+        without doubling the time. If the breaker is open only for such refusals, or for errors that
+        messages may have caused, the success of an urgent send closes it too.
         """
         return self.report_channels({channel: (samples, settings)})[channel]
 
@@ -534,6 +546,8 @@ class Limits:
         if until_seconds is not None and until_seconds <= 0:
             raise InvalidInput("until: must be in the future")
         until = "" if until_seconds is None else _micros(until_seconds)
+        # The script also adds the change to the change log, under the name ``subject``. That log is
+        # copied to SQL, so that the mode can be restored if Redis loses it.
         subject = f"{self._prefix}:{PROVIDER_MODES}{provider_ref.channel}:{provider_ref.provider}"
         keys = *self._keys(provider_ref, "mode"), subject, log_key(self._prefix)
         self._run(scripts.SET_MODE, keys, mode, by, until)
@@ -570,7 +584,8 @@ class Limits:
 
     def _window_key(self, window: CapWindow) -> str:
         """Returns a cap's key. It leaves out the amount, so that changing that keeps the count."""
-        channel = {window.channel} - {"sms"}  # 0.7 and earlier stored SMS counts without it.
+        # The key of an SMS cap has no channel, because releases up to 0.7 stored it that way.
+        channel = {window.channel} - {"sms"}
         name = _hash(window.group, str(window.per), *sorted(window.priorities), *channel)
         return f"{self._prefix}:cap:{name}"
 

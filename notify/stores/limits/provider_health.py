@@ -10,6 +10,15 @@ A failing provider raises a ticket, an alert that can wait. If no working provid
 messages, they are *stranded*, which pages somebody at once. That can affect a whole channel, a
 country, or a *purpose*: the categories or applications to which some providers are restricted. The
 module does no I/O.
+
+The judgment uses these attributes of a ``Streak``:
+
+    scope           whether it counts receipts or attempts, and its sender and destination
+    is_of_provider  it covers the whole provider, and not just one sender or destination
+    is_proven       no unusual sender or destination explains its failures
+    is_untested     the provider has had no success, and the destination could be the cause
+    is_current      a retry is waiting, or the last failure is recent
+    evidence        the kind of its latest failure
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -74,9 +83,9 @@ def conditions_of(
     # ``own`` are the providers that the site has configured. Notify adds two more kinds to the
     # webhook channel, for applications' callbacks and tenants' endpoints, which are left out.
     own = [e for e in providers if not isinstance(e, CallbackProvider | EndpointProvider)]
-    # Some providers send through the own accounts of tenants (customer organizations). The others
-    # cannot stand in for such a provider, so it is judged alone. Its streaks count failing accounts
-    # instead of messages.
+    # A provider with ``has_accounts`` sends with the credentials of each tenant (customer
+    # organization), and its streaks count failing accounts instead of messages. No other provider
+    # can stand in for it, so it is judged alone.
     with_accounts = [each.name for each in own if each.has_accounts]
     for name in with_accounts:
         found[name] = replace(found[name], strands_purpose=_is_stranded([judged[name]]))
@@ -92,8 +101,8 @@ def conditions_of(
         groups.append(([each.name for each in own], "", True))
     for names, country, is_purpose in groups:
         group = [judged[name] for name in names]
-        # If an operator has stopped all providers of a purpose, the channel's queue does not pause,
-        # so nothing else would report it.
+        # A purpose is also stranded if all its providers are off. The channel's queue does not
+        # pause in that case, so no alert about a paused queue would reveal the problem.
         if _is_stranded(group, country) or (is_purpose and all(each.is_off for each in group)):
             found |= {name: replace(found[name], strands_purpose=True) for name in names}
     return found
@@ -166,8 +175,9 @@ class _Judged:
 
 def _is_stranded(group: Sequence[_Judged], country: str = "") -> bool:
     """Whether no provider of a group works, and at least one of them has an alarming failure."""
-    # A provider without any success cannot tell whether the destination causes its failures. They
-    # count only if no provider of the group blames the destination.
+    # If a provider has never had a success, its failures may be due to the destination. Such
+    # failures count only if no provider of the group has a streak that points to an unusual
+    # destination.
     is_usual = not any(each.blames_destinations(country) for each in group)
     none_works = all(each.is_unusable(country) for each in group)
     return none_works and any(each.is_alarming(country, with_untested=is_usual) for each in group)
@@ -187,6 +197,8 @@ def _groups(
     purposes = failover_groups(channel, providers)
     yield from ((sorted(names), "", True) for names in purposes)
     codes = {code for each in providers for code in each.countries or ()}
+    # If any provider is limited to some ``countries``, each purpose (or else the whole channel)
+    # also has a group for each such country.
     for names in (purposes or [{each.name for each in providers}]) if codes else ():
         group = [each for each in providers if each.name in names]
         for code in (*codes, ""):  # "" stands for all other countries
@@ -198,8 +210,9 @@ def _without_narrower(streaks: Sequence[Streak]) -> list[Streak]:
     """Leaves out each streak that adds nothing to a streak with a wider scope.
 
     ``streaks`` has the widest scopes first: the whole provider, one sender, and then one sender to
-    one destination. A streak is left out if a wider one is proven. A streak of the default sender
-    is left out if the whole provider has any streak of the same type (receipts or attempts).
+    one destination. Only streaks of the same type (receipts or attempts) are compared. A streak is
+    left out if a wider one is proven. A streak of the default sender to all destinations is left
+    out even if the whole provider's streak is not proven.
     """
     kept: list[Streak] = []
     for each in streaks:

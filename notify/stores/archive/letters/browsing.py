@@ -60,9 +60,13 @@ def browse(
 ) -> LetterPage:
     """Returns the filter's page, and counts at most ``count`` letters in the same pass.
 
-    Days are those of ``zone``. Raises ``NotFound`` for an unknown ``after``.
+    Days are those of ``zone``. Raises ``NotFound`` if the filter's ``after``, the number of the
+    previous page's last letter, is unknown.
     """
     columns = DEAD_LETTERS.c
+    # First read the columns to count by (``facets``), and then the other columns for the page's
+    # letters only. Times are read as quarter hours, each of which lies within one day in any time
+    # zone.
     facets = (columns.reason, columns.provider, columns.template, columns.dead_at // QUARTER_HOUR)
     with archive.reading() as connection:
         search = _search(connection, replace(wanted, limit=count))
@@ -119,8 +123,9 @@ def last_number(archive: Database) -> int:
 def _search(connection: Connection, wanted: DeadLetterFilter) -> Search:
     """Builds the search for a filter, and makes PostgreSQL use the covering index if it should.
 
-    PostgreSQL takes no index hints. But that index, ``schema.FACETS``, is the only one that needs
-    no sorting, so discouraging sorts selects it.
+    ``search.covered`` says that the search should use that index. PostgreSQL takes no index hints.
+    But the covering index, ``schema.FACETS``, is the only one that needs no sorting, so
+    discouraging sorts selects it.
     """
     search = Search(connection, wanted)
     if search.covered:

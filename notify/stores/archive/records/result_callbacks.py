@@ -1,8 +1,8 @@
 """Stores the callbacks that tell an application whether a workflow has reached its person.
 
 A *run* is one workflow sent to one person, and its *result* is a value such as reached or missed.
-When ``results`` stores a new result on a run's record, the same transaction adds the webhook to an
-outbox table here. The archiver process publishes it later.
+When the module ``results`` stores a new result on a run's record, the same transaction adds the
+webhook to an outbox table here. The archiver process publishes it later.
 """
 
 from collections.abc import Collection
@@ -30,15 +30,16 @@ def insert_result_callbacks(
 ) -> None:
     """Stores the webhooks for the records with these ``seq``s, whose results have just changed.
 
-    A result that was the last one reported for its run is not reported again.
+    A result is not reported if the latest webhook for its run has reported the same result.
 
     ``seq`` is a row's number, and ``subscriptions`` knows which events each callback has asked for.
     """
     if not seqs:
         return
     own = among(connection, _RECORDS.seq, seqs), _RECORDS.callback.is_not(None)
-    # Select the runs that are reached or missed, and whose callback wants that result. The key is
-    # the number of the record's latest change, which becomes the ``seq`` of its row in the outbox.
+    # Select the runs that are reached or missed (``RESULT_EVENTS``), that have a valid callback and
+    # an outcome (``is_reported``), and whose callback wants that result. The key is the number of
+    # the record's latest change, which becomes the ``seq`` of its row in the outbox.
     runs = {
         row.change: run
         for row in connection.execute(select(NOTIFICATIONS).where(*own))
@@ -48,8 +49,8 @@ def insert_result_callbacks(
     }
     if not runs:
         return
-    # The outbox shows what was reported before. The record cannot: it loses its result if release
-    # 0.5 or earlier writes it again.
+    # Look in the outbox for what was reported before. The record's previous result would not be
+    # reliable, because it is lost if release 0.5 or earlier writes the record again.
     query = select(*_OUTBOX["id", "generation", "state", "at"]).order_by(_OUTBOX.seq)
     query = query.where(among(connection, _OUTBOX.id, [each.id for each in runs.values()]))
     # The latest report for each generation (a send under the id), and the latest time for each id.

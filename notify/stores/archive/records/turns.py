@@ -36,8 +36,8 @@ from notify.stores.archive.schema import META
 
 _T = TypeVar("_T")
 
-# The size of a block. It exceeds the number of changes in the archiver's largest batch, even if a
-# receipt already waits for each record.
+# The size of a block. It exceeds the number of changes in the archiver's largest batch, even if
+# each record is changed again at once by a delivery receipt that arrived before it.
 _BLOCK: Final = 10_000
 # The (block, counter) of a turn that needs no numbers. The real counter is always past block -1, so
 # such a turn cannot commit a numbered change.
@@ -57,6 +57,7 @@ _TRY_BLOCK: Final = text(f"SELECT pg_try_advisory_xact_lock({_ARCHIVE}, CAST(:ke
 _AWAIT_BLOCKS: Final = text(f"""
 SELECT pg_advisory_xact_lock_shared({_ARCHIVE}, key) FROM unnest(CAST(:keys AS integer[])) AS key
 """)
+# ``CHANGES`` selects the counter's row in the table ``meta``.
 _COUNTER: Final = select(META.c.value).where(CHANGES)
 
 

@@ -44,7 +44,10 @@ from notify.stores.archive.schema import (
 
 DAY: Final = 86_400_000_000  # in microseconds
 RESTORED: Final = "usage_restored"
-"""The row of ``meta`` with the time of the last record that a restored archive's backup had."""
+"""The row of the table ``meta`` that is set when the archive is restored from a backup. It has the
+time of the backup's last record.
+"""
+# The row of ``meta`` with the cursor.
 _FOLLOWED: Final = "usage_followed"
 _PAGE: Final = 5000
 _CALLBACKS: Final = CALLBACK_PREFIX.removesuffix(":")
@@ -60,16 +63,19 @@ _CURSOR: Final = func.coalesce(
 )
 _RESTORED_AT: Final = select(META.c.value).where(META.c.name == RESTORED)
 _NAMES: Final = select(USAGE_APPLICATIONS)
-# Each row is ``seq``, ``state``, and what ``_count`` unpacks. The states are filtered in Python,
-# because a condition in SQL could make the query planner choose an index that begins with the
-# state.
+# Selects the records that can count as usage, which excludes workflow runs (the channel ``PERSON``)
+# and Notify's callbacks to applications. ``_count`` names the columns. The last column is true for
+# a record that was rebuilt from Redis, which has no recipient's hash. The states are filtered in
+# Python, because a condition in SQL could make the query planner choose an index that begins with
+# the state.
 _MESSAGES: Final = select(
     *_RECORDS["seq", "state", "application", "labels", "channel", "provider", "country"],
     func.coalesce(_RECORDS.sent_at, _RECORDS.changed_at),
     func.coalesce(_RECORDS.parts, _RECORDS.segments),
     _RECORDS.recipient_key == "",
 ).where(_RECORDS.channel != PERSON, _RECORDS.application.is_distinct_from(_CALLBACKS))
-# PostgreSQL would turn EXISTS into a join, for which it may read a whole table.
+# Whether the record is listed in ``usage_unsent``. This counts rows, because PostgreSQL would turn
+# EXISTS into a join, for which it may read a whole table.
 _WAS_UNSENT: Final = (
     select(func.count()).where(USAGE_UNSENT.c.seq == _RECORDS.seq).scalar_subquery() > 0
 )
@@ -110,6 +116,7 @@ def count_usage(archive: Database, applications: Collection[str], counter: int) 
         if after >= counter:
             return False
         span = {"first": after + 1, "last": _end_of_page(connection, after, counter)}
+        # ``late`` are the records that were unsent when the cursor passed them, and are sent now.
         late = _sent(connection.execute(_CHANGED, span))
         new = connection.execute(_NEW, span).all()
         _count(connection, [*late, *_sent(new)], names.union(applications))
@@ -163,6 +170,7 @@ def uncounted_since(connection: Connection) -> datetime | None:
 
 
 def purge_usage(archive: Database, before: datetime) -> None:
+    """Deletes the sums of earlier days, and the marks on those that may be incomplete (gaps)."""
     with archive.writing() as connection:
         lock_usage(connection)
         for table in USAGE_SUMS, USAGE_GAPS:
@@ -186,14 +194,17 @@ def _sent(rows: Iterable[Any]) -> list[Any]:
 
 
 def _count(connection: Connection, rows: Sequence[Any], applications: Collection[str]) -> None:
+    """Adds rows of ``_MESSAGES`` to the sums: the messages, segments and estimated messages."""
     sums: dict[tuple[Any, ...], list[int]] = defaultdict(lambda: [0, 0, 0])
     restored_at = connection.scalar(_RESTORED_AT) or 0
     for _, _, prefix, labels, channel, provider, country, at, segments, is_from_ledger in rows:
         if is_from_ledger and at <= restored_at:
-            # This record was rebuilt from Redis after a restore. The message was counted before
-            # the backup, and its original record was erased.
+            # A restore rebuilds from Redis the records that the backup lacks. This message is older
+            # than the backup, so its record was missing only because it had been erased, and it was
+            # counted before that.
             continue
         internal = InternalLabels(None if labels == "{}" else json.loads(labels))
+        # A test event for a webhook endpoint is not charged to its tenant.
         tenant = None if internal.event_type == TEST_EVENT else internal.tenant
         total = sums[
             at // DAY * DAY,

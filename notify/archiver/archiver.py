@@ -4,8 +4,8 @@ The archiver process runs one ``Archiver`` for dead letters (messages that could
 and one for each of its other queues, such as the providers' delivery receipts. An ``Archiver``
 collects messages into a batch, commits the batch, and only then acknowledges it. While the archive
 is unavailable it consumes nothing, so that the messages stay safe in RabbitMQ instead of being
-redelivered in a loop. It probes the archive with the batch that failed, because adding an item
-twice does no harm.
+redelivered in a loop. To find out when the archive is back, it keeps trying the batch that failed.
+RabbitMQ then delivers that batch again, but adding an item twice does no harm.
 """
 
 import logging
@@ -43,8 +43,8 @@ _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 10.0
 _POLL_SECONDS: Final = 0.5
 _COMMIT_TIMEOUT: Final = 60.0
-# The limit for a batch, and for the letters that wait for the next one. RabbitMQ's prefetch counts
-# letters, not bytes, and a thousand letters of 16 MiB would exceed the process's memory.
+# The limit for a batch, and for the messages that wait for the next one. RabbitMQ's prefetch counts
+# messages, not bytes, and a thousand dead letters of 16 MiB would exceed the process's memory.
 _MAX_BATCH_BYTES: Final = 16 * 2**20
 
 
@@ -183,6 +183,8 @@ class Archiver:
             self._store.create()
             return self._store.add(items)
 
+        # Items come from a failed batch, whose outage ``run`` has logged. At the start there are
+        # none.
         backoff, reported = _backoff(), bool(items)
         while not self._stop.is_set():
             self._on_alive()

@@ -5,7 +5,8 @@ archive, such as a second host's own SQLite file, would take a share of the site
 could conclude that Redis has lost data. Each archiver therefore keeps renewing a note in Redis that
 names its archive, and a starting archiver compares these notes with its own.
 
-The functions here do no I/O. ``standing`` gathers their input, and acts on their verdict.
+The functions here do no I/O. The module ``standing`` gathers their input, and acts on their
+verdict.
 """
 
 from collections.abc import Mapping, Sequence
@@ -34,7 +35,7 @@ class AdmissionFacts:
     has_seen_outage: bool = False
     """Whether Redis was unavailable meanwhile, so that other archivers' notes may have expired."""
     position: int = 0
-    """The number of the last change that an archive has saved, according to Redis.
+    """How far an archive has copied the change log (of people and so on), according to Redis.
 
     It matters only if Redis names no archive.
     """
@@ -97,7 +98,8 @@ def judge_admission(facts: AdmissionFacts) -> AdmissionVerdict:
     # Redis already belongs to this archive, only one with a copy of it is a rival.
     own, meta, roll = facts.own, facts.meta, facts.roll
     rivals = tuple(roll.rivals(own.identity, own.location))
-    live = [each for each in rivals if each not in facts.first]  # Only a renewal proves life.
+    # A note may be left by a dead archiver. Only a renewal shows that the rival is running.
+    live = [each for each in rivals if each not in facts.first]
     # A conflict is stored in the archive's row ``WAITED_FOR``, as the other archive's identity.
     if live and WAITED_FOR not in meta:
         return OtherArchive(rivals=rivals, remember=live[0].identity)
@@ -129,8 +131,10 @@ def _expects_other(facts: AdmissionFacts) -> bool:
     own, roll = facts.own, facts.roll
     if roll.location == own.location:
         return False
-    # Even with the same identity, the archive at the other location may still be in use if its
-    # archiver's note has expired without a clean stop (``has_silent``), or in an outage.
+    # Redis belongs to an archive at another location. If its identity is ours, the archive has
+    # probably just been moved. But the original may still be in use if its archiver has left an
+    # expired note instead of stopping cleanly (``has_silent``), or if an outage of Redis kept it
+    # from renewing the note.
     if roll.identity is not None:
         return roll.identity != own.identity or roll.has_silent or facts.has_seen_outage
     # Redis names no archive. It has used another one if it knows of more archived changes than this

@@ -55,6 +55,7 @@ class SequenceLabels:
         """
         stores = self._stores
         if (plan := stores.sequences.get(id)) and plan.started_at == start:
+            # Redis keeps a note, with the labels, of each accepted step until a worker takes it.
             for note in stores.admissions.notes(map(plan.step_id, plan.steps)).values():
                 if InternalLabels(note.labels).sequence == id:
                     return note.labels

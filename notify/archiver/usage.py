@@ -38,8 +38,8 @@ class UsageCounter:
         """Counts a page of changed records, and returns whether more remain."""
         stores = self._stores
         # Look for gaps (periods whose totals may be incomplete) first. If this job has not run for
-        # so long that records have expired, only the backlog of uncounted changes shows that, and
-        # counting removes the backlog.
+        # longer than ``keep_sent``, records have been deleted uncounted. Only the backlog of
+        # uncounted changes reveals such a gap, and counting would remove that backlog.
         if self._clock() >= self._gaps_due:
             keep_sent = stores.settings.archive.keep_sent
             record_gaps(stores.database, datetime.now(UTC), keep_sent, stores.stream.dropped())
@@ -57,7 +57,8 @@ class UsageCounter:
         """Returns the background job that repeats ``step`` until all changes are counted.
 
         Between pages it pauses, so that other writers get SQLite's lock. It then sleeps for
-        ``_INTERVAL``, and after that until the archiver's shared poll shows uncounted changes.
+        ``_INTERVAL``, and after that until ``poller``, which reads the archive's counters for all
+        of the archiver's jobs, finds uncounted changes.
         """
         pause = self._stores.database.write_pause
         return poller.job(

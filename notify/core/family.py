@@ -14,6 +14,15 @@ A child's id derives from its parent's, and its labels name its parent. An unrel
 may have taken that id, so only a notification whose labels name the parent counts as its child. A
 digest has no single parent. Instead, each item's history (its stored list of events) names the
 digest.
+
+A history entry is stored as a mapping, and ``read_event`` turns it into a ``HistoryEvent``:
+
+    entry["outcome"]   ``EVENT``, unless the entry is a failed attempt
+    entry["reason"]    the event's ``HistoryKind``: ``MESSAGE`` (a message was published),
+                       ``DIGEST`` (the run joined a digest), ``WITHDRAWN`` (it was taken out again)
+    entry["code"]      for those kinds, the id of the message or the digest
+    event.ids          the ids that the event is about, such as the items that a digest drops
+    event.part         if a digest was split, the new digest's id: the old id, "-" and a number
 """
 
 import hashlib
@@ -41,6 +50,8 @@ def ancestor_ids(id: str, labels: Mapping[str, str] | None) -> list[str]:
     if not labels:
         return []
     internal = InternalLabels(labels)
+    # ``run`` is the id of a message's run or digest, and ``origin`` that of the broadcast or event.
+    # A broadcast or event has its own id as ``origin``.
     return [each for each in (internal.run, internal.origin) if each is not None and each != id]
 
 
@@ -94,8 +105,9 @@ def parent_kind(kind: Kind, labels: Mapping[str, str] | None) -> Kind | None:
 def child_request_hash(parent_hash: str, id: str) -> str:
     """The request hash of a message or a delivery, from its parent's content hash.
 
-    A request hash decides whether a second use of an id is a duplicate or a conflict. With this
-    one, a child that is built again later, even from an edited template, is a duplicate.
+    A request hash decides whether a second use of an id is a duplicate or a conflict. This hash
+    ignores the child's content, so a child that is built again later, even from an edited template,
+    is a duplicate.
     """
     return hashlib.sha256(f"{parent_hash} {id}".encode()).hexdigest()[:16]
 
@@ -134,7 +146,10 @@ def emptied_text(reason: Reason) -> str:
 
 
 def left_out_notes(items: Mapping[str, Reason]) -> list[HistoryEvent]:
-    """Builds the history events which record that a digest continues without these items."""
+    """Builds the history events which record that a digest continues without these items.
+
+    ``items`` maps each item's id to the reason why it is left out.
+    """
     read = {id for id, reason in items.items() if reason is Reason.ALREADY_READ}
     groups = (Cause.ITEMS_UNWANTED, items.keys() - read), (Cause.ITEMS_READ, read)
     return [

@@ -76,8 +76,9 @@ def kind_from_fields(
 
 def kind_from_labels(id: str, channel: str | None, labels: Mapping[str, str]) -> Kind:
     """Derives the kind of a stored notification, which may lack the content and the recipient."""
-    # This label has the id of the broadcast or event from which a notification stems. The broadcast
-    # or event has the label too, with its own id.
+    # Despite its name, ``BROADCAST_LABEL`` serves events too. It has the id of the broadcast or
+    # event from which a notification stems. The broadcast or event itself has the label with its
+    # own id.
     origin = labels.get(BROADCAST_LABEL)
     to_endpoint = origin is not None and ENDPOINT_LABEL in labels
     return _kind(id, channel, labels, fans_out=origin == id, to_endpoint=to_endpoint)

@@ -60,17 +60,22 @@ class MessageFields:
     provider_template: str | None = field(default=None, metadata=_SHOWN)
     provider_language: str | None = field(default=None, metadata=_SHOWN)
     to: Mapping[str, Any] = field(default_factory=dict)
-    """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
+    """For the channel ``person``, which sends a workflow to a stored person: values that replace
+    the person's stored fields, such as ``email``.
+    """
     tenant: str | None = field(default=None, metadata=_SHOWN)
-    """The id of a stored tenant. Push notifications and plain webhooks have none."""
+    """The id of a stored tenant (a customer on whose behalf the message is sent). Push
+    notifications and plain webhooks have none.
+    """
     channels: Sequence[str] | None = field(default=None, metadata=_SHOWN)
-    """For the channel ``person``: the only channels of its workflow that the run may use."""
+    """For the channel ``person``: the only channels of the workflow that may be used."""
     local_time: str | None = field(default=None, metadata=_SHOWN)
     """The planned time in the person's time zone. A request's ``send_at`` is then the instant at
     which that time arrives in the world's earliest zone.
     """
     broadcast: Mapping[str, Any] = field(default_factory=dict)
-    """The audience of a broadcast; see ``intake.broadcasts.addressed_to``."""
+    """The audience of a workflow for many people; see ``intake.broadcasts.addressed_to``.
+    """
 
 
 def fields_with(trait: Trait) -> tuple[str, ...]:

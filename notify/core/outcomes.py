@@ -26,52 +26,52 @@ class Reason(StrEnum):
     CONNECTION_FAILED = "connection_failed"
     PROVIDER_BUSY = "provider_busy"
     PROVIDER_ERROR = "provider_error"
-    PROVIDER_DENIED = "provider_denied"
-    PROVIDER_REFUSED = "provider_refused"
-    GREYLISTED = "greylisted"
+    PROVIDER_DENIED = "provider_denied"  # Our login, account or server was rejected.
+    PROVIDER_REFUSED = "provider_refused"  # Often a sender or template is not approved.
+    GREYLISTED = "greylisted"  # The mail server asks us to try again later.
     TLS_FAILED = "tls_failed"
     TLS_EXPIRED = "tls_expired"
     TLS_WRONG_HOST = "tls_wrong_host"
     TLS_UNTRUSTED = "tls_untrusted"
-    RECIPIENT_UNAVAILABLE = "recipient_unavailable"
+    RECIPIENT_UNAVAILABLE = "recipient_unavailable"  # For example, the mailbox is full.
     # An attempt failed and will not succeed.
-    REFUSED = "refused"
+    REFUSED = "refused"  # The provider refused its content, format or sender.
     RECIPIENT_REFUSED = "recipient_refused"
     ENDPOINT_GONE = "endpoint_gone"
     REDIRECTED = "redirected"
-    ADDRESS_FORBIDDEN = "address_forbidden"
-    UNSUPPORTED = "unsupported"
+    ADDRESS_FORBIDDEN = "address_forbidden"  # Webhooks may not reach this address or port.
+    UNSUPPORTED = "unsupported"  # No provider can send it, as for its country or size.
     # Nobody knows whether it arrived.
     CONNECTION_LOST = "connection_lost"
-    DEADLINE_PASSED = "deadline_passed"
+    DEADLINE_PASSED = "deadline_passed"  # The provider did not respond in time.
     WORKER_DIED = "worker_died"
-    LEDGER_LOST = "ledger_lost"
+    LEDGER_LOST = "ledger_lost"  # Redis may have lost the record of an attempt.
     # Why a notification is dead although no provider refused it.
     RETRIES_EXHAUSTED = "retries_exhausted"
     EXPIRED = "expired"
     CANCELLED = "cancelled"
-    CONFLICT = "conflict"
-    UNKNOWN_OUTCOME = "unknown_outcome"
+    CONFLICT = "conflict"  # Its id was used before for other content.
+    UNKNOWN_OUTCOME = "unknown_outcome"  # It may have arrived, so it is not retried.
     INTERNAL_ERROR = "internal_error"
-    SUPPRESSED = "suppressed"
+    SUPPRESSED = "suppressed"  # The recipient has opted out or does not exist.
     ENDPOINT_DISABLED = "endpoint_disabled"
     INVALID = "invalid"
     UNPARSEABLE = "unparseable"
-    UNROUTABLE = "unroutable"
-    DELIVERY_LIMIT = "delivery_limit"
-    POISON = "poison"
-    UNREACHABLE = "unreachable"
-    CAPPED = "capped"
-    LOST = "lost"
+    UNROUTABLE = "unroutable"  # Its queue was missing.
+    DELIVERY_LIMIT = "delivery_limit"  # RabbitMQ has redelivered it too often.
+    POISON = "poison"  # Workers have crashed more than once while handling it.
+    UNREACHABLE = "unreachable"  # The person has no usable address.
+    CAPPED = "capped"  # A limit on messages to its country, prefix or recipient was reached.
+    LOST = "lost"  # It was lost with a server's data before it was sent.
     # Why a notification to a person was skipped.
     OPTED_OUT = "opted_out"
     ERASED = "erased"
     TENANT_DELETED = "tenant_deleted"
-    LEFT_TOPIC = "left_topic"
+    LEFT_TOPIC = "left_topic"  # The person has left the topics to which it was broadcast.
     ALREADY_READ = "already_read"
-    ALREADY_DELIVERED = "already_delivered"
-    EXCLUDED = "excluded"
-    TOO_FREQUENT = "too_frequent"
+    ALREADY_DELIVERED = "already_delivered"  # An earlier step's message was delivered.
+    EXCLUDED = "excluded"  # Its workflow's conditions, its channels or its schedule left it out.
+    TOO_FREQUENT = "too_frequent"  # The workflow's limit for one person was reached.
     # Why a tenant's event, or its delivery, was skipped.
     NO_ENDPOINT = "no_endpoint"
     ENDPOINT_DELETED = "endpoint_deleted"
@@ -105,11 +105,12 @@ class FaultScope(StrEnum):
 
     OUTAGE = "outage"
     """The provider did not consider the message: no connection, a server error, a refused login or
-    a blocked server. It counts at every attempt, unless it is a rate limit or
-    ``may_be_provoked``."""
+    a blocked server. The breaker counts the failure at every attempt, unless it is a rate limit, or
+    a server error that the message may have caused (``DeliveryFailure.may_be_provoked``).
+    """
     MESSAGE = "message"
     """The failure can depend on the message: on its destination, or on a sender or template that
-    the request or the tenant chose. It never counts."""
+    the request or the tenant chose. The breaker never counts it."""
     ACCOUNT = "account"
     """Any other refusal of the account, as for a lack of credit. The message may still be the
     cause, so only a notification's first attempt counts."""
@@ -167,9 +168,11 @@ class DeliveryFailure(Exception):
 
     ``retry_after`` is in seconds. ``slow_down`` means that we send faster than the provider allows.
     ``suppress`` puts the recipient on this channel's suppression list. ``answer`` is the start of
-    the provider's response, and is kept in the attempt's record only. Notify sets ``cause`` for
-    its own failures; see ``history.Cause``. ``fault`` follows from the reason by default; a refused
-    login is ``PROVIDER_DENIED`` with ``FaultScope.OUTAGE``.
+    the provider's response, and is kept in the attempt's record only. ``cause`` tells apart
+    Notify's own failures that share a reason; see ``history.Cause``. ``fault`` follows from the
+    reason by default. One exception is a refused login, which is ``PROVIDER_DENIED`` with
+    ``FaultScope.OUTAGE``. ``code`` is the provider's status or error code, or a constant such as
+    ``FLOOD``.
     """
 
     kind = "failure"
@@ -194,7 +197,9 @@ class DeliveryFailure(Exception):
     nothing was sent: an HTTP 5xx, or an SMTP 4xx in reply to RCPT or a later command. Only first
     attempts then count for the breaker."""
     at_recipient = False
-    """Whether such an error was the reply to RCPT, where it may concern one domain."""
+    """Whether an error that ``may_be_provoked`` was the reply to SMTP's RCPT command, and so may
+    concern only the recipient's domain.
+    """
     gone_since_ms: int | None = None
     """Since when a device's token is invalid, in epoch milliseconds, if the provider says so."""
 
@@ -255,7 +260,7 @@ class DeliveryFailure(Exception):
 
     @property
     def limits_vendor_account(self) -> bool:
-        """Whether this is a limit on the account's messages, not on its connections or logins."""
+        """Whether the provider limits our account's messages, and not its connections or logins."""
         is_busy = self.slow_down and self.reason is Reason.PROVIDER_BUSY
         return is_busy and self.offered and self.code not in _UNAVAILABLE
 
@@ -340,7 +345,9 @@ def overall_outcome(outcomes: Mapping[str, Outcome], *, untried: bool) -> Outcom
     that might send the notification was not available.
     """
     *earlier, last = outcomes.values()
-    # A greylisting server will probably accept the retry, whatever the later provider has said.
+    # A greylisting server will probably accept the retry, so its failure outranks a later
+    # provider's refusal. The exception is a later provider that may have sent a part of the
+    # message, which a retry would duplicate.
     if isinstance(last, PermanentFailure) and not last.suppress:
         for each in earlier:
             if isinstance(each, TemporaryFailure) and each.reason is Reason.GREYLISTED:
@@ -364,8 +371,9 @@ def overall_outcome(outcomes: Mapping[str, Outcome], *, untried: bool) -> Outcom
 
 DEFAULT_RETRY_DELAYS: Final = (5, 10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600)
 
-# The longest wait in a shared provider's outage, so that retries come soon when it is back. This
-# does not hammer the provider: while its breaker is open, they stay in the work queue.
+# The longest wait in the outage of a provider that serves all recipients (unlike a recipient's own
+# server), so that retries come soon when it is back. This does not hammer the provider: while its
+# breaker is open, the retries stay in the work queue.
 OUTAGE_DELAY: Final = 80
 
 # The shortest wait for a retry that is not urgent, while every provider for it is failing.
@@ -382,7 +390,8 @@ class RetryPolicy:
 
     The n-th retry waits ``first * factor ** (n - 1)``, at most ``cap``, spread by
     ``jitter`` (0.2 is plus or minus a fifth). No attempt starts later than
-    ``give_up_after`` after the notification was first queued.
+    ``give_up_after`` after the notification was first queued. ``resend_unknown`` also retries an
+    attempt that may have arrived, at the risk of a duplicate.
     """
 
     first: float = 5.0
@@ -456,7 +465,8 @@ def decide(
     if limited:
         delay = _rate_limit_delay(policy, refusals + 1, random, outcome)
     else:
-        # An urgent notification does not wait as long as greylisting usually takes.
+        # An urgent notification does not wait as long as greylisting usually takes. ``plain``
+        # stands in for the failure, with a reason that has no ``MINIMUM_DELAY``.
         is_hurried = urgent and outcome.reason is Reason.GREYLISTED
         plain = TemporaryFailure(Reason.PROVIDER_REFUSED, retry_after=outcome.retry_after)
         delay = backoff(policy, attempt, random, plain if is_hurried else outcome)
@@ -528,7 +538,11 @@ def _retry_after(policy: RetryPolicy, failure: DeliveryFailure) -> float:
 
 
 def delay_within(seconds: float, retry_delays: Sequence[int]) -> int:
-    """The longest delay queue that waits at most ``seconds``, or else the shortest one."""
+    """The longest delay queue that waits at most ``seconds``, or else the shortest one.
+
+    A retry waits in one of RabbitMQ's delay queues, each of which has a fixed delay.
+    ``retry_delays`` has those delays in ascending order, and the result is one of them.
+    """
     return max((delay for delay in retry_delays if delay <= seconds), default=retry_delays[0])
 
 

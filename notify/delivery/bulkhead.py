@@ -4,8 +4,9 @@ Each queue of a worker has a fixed number of slots for concurrent sends, and a U
 respond keeps a slot busy until the send's deadline. So every send to a webhook URL (a receiver)
 must first get a slot from the ``Bulkhead``, which has limits on three levels: for each URL, for
 each host, and in total. The worse a URL has responded lately, the lower the limits that apply to
-it. For a host and in total, each column below also counts the sends of the columns to its left.
-With 32 slots:
+it. A URL is *silent* (its last send got no response), *slow*, *unknown* (it has no recent response
+to judge by) or *quick*. For a host and in total, each column below also counts the sends of the
+columns to its left. With 32 slots:
 
     sends in flight            silent   or slow   or unknown   or quick
     to one URL                      1         8            2         24
@@ -13,8 +14,9 @@ With 32 slots:
     in total                        8        16           24         32
 
 A URL starts with a limit of 2, and gains one with each response. A send that has taken more than a
-second counts as slow from then on. If a single URL or a single host has used up a limit, the others
-still share 4 more slots, unless they are slow or silent themselves.
+second counts as slow from then on. If a single URL or host has used up a host's or a total limit,
+the other URLs may exceed that limit until they have 4 slots together, unless they are slow or
+silent themselves.
 """
 
 import threading
@@ -152,6 +154,7 @@ class Bulkhead:
         self._quarter = quarter = max(1, concurrency // 4)
         self._three_quarters = max(1, concurrency - quarter)
         half = max(1, concurrency // 2)
+        # Both are indexed by ``Responsiveness``; see the table in the module's docstring.
         self._host_limits = quarter, quarter, half, self._three_quarters
         self._totals = [_Limit(most) for most in (quarter, half, self._three_quarters, concurrency)]
         self._clock = clock
@@ -165,8 +168,10 @@ class Bulkhead:
     def enter(self, url: str, *, silent: bool = False, timeout: float = QUICK) -> SendSlot | None:
         """Returns a slot, or None if none is free within ``timeout`` seconds.
 
-        No delivery waits for a ``silent`` URL. For a slow one, or behind sends that are stuck,
-        deliveries wait only while a quarter of the slots stays free for other notifications.
+        ``silent`` says that the last send to the URL, by any worker, got no response. No delivery
+        waits for such a URL. For a slow one, or behind sends that are stuck, deliveries wait only
+        while a quarter of the slots stays free for other notifications, because a waiting delivery
+        occupies a part of the queue's concurrency too.
         """
         with self._lock:
             receiver = self._receiver(url)
@@ -194,7 +199,10 @@ class Bulkhead:
             return slot
 
     def leave(self, slot: SendSlot, latency: float | None = None, *, silent: bool = False) -> None:
-        """Frees a slot. ``latency`` is how long the send took, or None if there was none."""
+        """Frees a slot. ``latency`` is how long the send took, or None if there was none.
+
+        ``silent`` says that the send got no response, which lowers the URL's limit to 1.
+        """
         receiver = slot.receiver
         with self._lock:
             receiver.sending -= 1
@@ -210,9 +218,10 @@ class Bulkhead:
             receiver.host.freed.notify()
 
     def postpone(self, url: str, least: float = 0.0) -> float:
-        """Returns the delay for one more notification, which is at least ``least`` seconds.
+        """Returns the seconds after which a notification that cannot be sent now is to return.
 
         The delays are staggered, so that notifications return about as fast as the URL takes them.
+        ``least`` is the shortest delay: a pause for the URL, which ``pause_left`` then reports.
         """
         with self._lock:
             receiver, now = self._receiver(url), self._clock()
@@ -240,12 +249,14 @@ class Bulkhead:
     ) -> Responsiveness:
         if silent:
             return Responsiveness.SILENT
-        # A single slow response may be the fault of this machine, which would hit all URLs.
+        # A URL is slow after two slow responses in a row, or while it leaves its sends unanswered.
+        # One slow response is not enough, because this machine may have caused it.
         if receiver.slow > 1 or (receiver.sending and now - receiver.last_heard > QUICK):
             return Responsiveness.SLOW
         if receiver.latency is None:
             return Responsiveness.UNKNOWN
-        # When many URLs stop responding at once, their earlier responses prove nothing.
+        # If slow sends are at their limit, many URLs may have stopped responding at once. Only a
+        # recent response then shows that this URL is still quick.
         slow = receiver.host.limits[Responsiveness.SLOW], self._totals[Responsiveness.SLOW]
         if now - receiver.responded_at > _RECENT and any(s.sending >= s.most for s in slow):
             return Responsiveness.UNKNOWN
@@ -260,11 +271,14 @@ class Bulkhead:
         if receiver.sending >= receiver.share:
             return receiver.last_heard
         host = receiver.host
+        # Check the host's limit and the total limit, for the URL's class and each better one.
         for level in range(responsiveness, len(Responsiveness)):
             own, total = host.limits[level], self._totals[level]
             for limit, member in ((own, receiver.url), (total, host.name)):
                 if limit.sending < limit.most:
                     continue
+                # The limit is full. It may be exceeded (``spared``) if one other URL or host has so
+                # many of its sends that all the rest have fewer than ``_spare``.
                 largest = max(limit.largest_besides(member), own.largest_besides(receiver.url))
                 spared = largest and limit.sending - largest < self._spare
                 if not spared or responsiveness <= Responsiveness.SLOW:
@@ -274,12 +288,17 @@ class Bulkhead:
     def _limits(
         self, receiver: ReceiverStats, worst: Responsiveness, below: int | None = None
     ) -> list[tuple[_Limit, str]]:
-        """Returns the limits in which a send counts, each with the member that it counts for."""
+        """Returns the limits in which a send counts, each with the member that it counts for.
+
+        These are the host's and the total limits of the classes from ``worst`` upwards. With
+        ``below``, they end before that class.
+        """
         host = receiver.host
         own = [(limit, receiver.url) for limit in host.limits[worst:below]]
         return own + [(limit, host.name) for limit in self._totals[worst:below]]
 
     def _demote_overdue(self, now: float) -> None:
+        """Counts the sends that have taken longer than ``QUICK`` as slow from now on."""
         while self._young and now - (slot := next(iter(self._young))).started > QUICK:
             del self._young[slot]
             lower = self._limits(slot.receiver, Responsiveness.SLOW, below=slot.responsiveness)
@@ -288,6 +307,7 @@ class Bulkhead:
             slot.responsiveness = Responsiveness.SLOW
 
     def _can_spare_a_slot(self) -> bool:
+        """Whether one more delivery may wait, and still leave a quarter of the slots free."""
         taken = self._totals[Responsiveness.QUICK].sending + self._waiting
         return self._waiting < self._quarter and taken < self._three_quarters
 

@@ -28,8 +28,11 @@ class Capped(PermanentFailure):
     """
 
     def __init__(self, cap: DestinationCap, window: CapWindow, country: str) -> None:
+        # A cap with ``digits`` counts the numbers that begin with the same digits as one block.
         where = f"a block of numbers in {country}" if cap.digits else window.group
         limit = f"{cap.messages} {channel_title(window.channel)} per {duration_text(cap.per)}"
+        # A part of a cap can be reserved for urgent messages. The window then allows the other
+        # messages fewer than ``cap.messages``.
         rest = ", except for the share of urgent ones" if window.messages < cap.messages else ""
         super().__init__(Reason.CAPPED, f"the cap of {limit} for {where} is reached{rest}")
         self.country = country

@@ -13,27 +13,38 @@ from notify.core.outcomes import Accepted, Outcome, PermanentFailure, Skipped, U
 class Handled(StrEnum):
     """The result of a delivery. The values appear in logs, metrics and Celery's events."""
 
-    # The outcome of an attempt to send, or of a pass over a workflow ("routed").
+    # The outcome of an attempt to send. ``TEMPORARY`` and ``PERMANENT`` are failures, and
+    # ``UNKNOWN`` means that the message may have arrived. ``SKIPPED`` was not sent on purpose, as
+    # for a duplicate. ``ROUTED`` has finished creating other notifications, as a workflow creates
+    # messages.
     SENT = "sent"
     TEMPORARY = "temporary"
     PERMANENT = "permanent"
     UNKNOWN = "unknown"
     SKIPPED = "skipped"
     ROUTED = "routed"
-    # The next step was published without a send.
-    WAITING = "waiting"  # The message has gone to a delay queue.
-    DELAY = "delay"  # The same, for a delay that was stored earlier but not known to be published.
-    DEAD = "dead"  # The message is given up, and becomes a dead letter.
-    BACKDATED = "backdated"  # It repeats a lost message, and is queued again with that one's time.
+    # Nothing was sent, and the message was published to another queue instead.
+    WAITING = "waiting"  # It has gone to a delay queue, from which it returns later.
+    # An earlier attempt had recorded a retry, but may have failed to publish it. This delivery has
+    # published the retry to its delay queue.
+    DELAY = "delay"
+    DEAD = "dead"  # It is given up, and becomes a dead letter.
+    # Its id was first accepted earlier than this copy says. It is queued again with the earlier
+    # time, because the checks before a send, such as for cancellations, depend on that time.
+    BACKDATED = "backdated"
     # Why the message was postponed.
     NO_PROVIDER = "no provider"  # No provider can take it now.
     THROTTLED = "throttled"  # Its recipient has had too many messages recently.
     RECEIVER_PAUSED = "receiver held"  # Requests to the webhook's server must wait for a while.
     RECEIVER_SLOW = "receiver slow"  # The worker has no free slot for a request to that server.
     BUSY = "busy"  # Another worker has locked its id.
-    ON_HOLD = "awaiting consent"  # Redis has lost data, such as opt-outs, and is being restored
+    # Redis has lost data and is being restored. The value says "consent" because the lost data may
+    # include opt-outs.
+    ON_HOLD = "awaiting consent"
     SHARD_UNAVAILABLE = "shard unavailable"  # The part of the Redis cluster with its id is down.
-    NOT_VERIFIED = "not verified"  # It may be from release 0.1, and cannot be checked yet.
+    # Its id looks like one from a schedule of release 0.1, but any publisher could have chosen it.
+    # It waits until ``notify prepare`` has copied the data to Redis that tells the two apart.
+    NOT_VERIFIED = "not verified"
     # A child process has handled the message, because it may have crashed a worker before.
     ALONE = "alone"
     # How a heartbeat (a synthetic message that tests a queue) has ended.

@@ -96,9 +96,10 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
         # subject and the content of the parts.
         same = _rebuilt_hash(_value(headers, "Subject", header_for_hashes), message)
     elif mime.first_value(headers, "message-id") and mime.first_value(headers, "date"):
-        # The Message-ID and the Date make the email unique, so its bytes can identify it. The hash
-        # needs the author as ``header_for_hashes`` decodes it, because that decoding never changes.
-        # For a header in plain ASCII, ``author`` is that value already.
+        # The Message-ID and the Date make the email unique, so its bytes can identify it. Cleaning
+        # has removed the From header, so the author is hashed separately. It is decoded with
+        # ``header_for_hashes``, whose result is the same in every release. For a header in plain
+        # ASCII, ``author`` is that value already.
         reads_alike = is_plain(mime.first_value(headers, "from"))
         hashed = author if reads_alike else _author(headers, header_for_hashes)
         submission = same = _hash(hashed or "", message)
@@ -143,7 +144,7 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
 
 
 def _distinct(recipients: Sequence[str], settings: Settings) -> dict[str, str]:
-    """Returns the normalised addresses by their canonical forms."""
+    """Returns the normalised addresses, each under the canonical form that reveals duplicates."""
     addresses: dict[str, str] = {}
     for number, each in enumerate(recipients, start=1):
         try:
@@ -171,6 +172,7 @@ def _cleaned(content: bytes) -> tuple[list[mime.MimeHeader], str]:
         if name.lower().startswith("x-notify-") and name.lower() not in _KNOWN_OPTIONS:
             problem = f"has the header {name[:80]}, but the options are {', '.join(_OPTIONS)}"
             raise InvalidNotification("mime", problem)
+    # Drop the headers that must not be forwarded, such as Bcc, Received and DKIM-Signature.
     passed_on = [each for each in headers if mime.is_passed_on(each[0])]
     return headers, with_short_lines(mime.join(passed_on, text[body_start:]))
 
@@ -178,8 +180,9 @@ def _cleaned(content: bytes) -> tuple[list[mime.MimeHeader], str]:
 def _is_from_notify(headers: Sequence[mime.MimeHeader]) -> bool:
     """Whether Notify has written the header X-Notification-Id, which other programs use too.
 
-    A looping email that first came over HTTP with its own Message-ID is recognized only on its
-    second pass through the loop.
+    An email that first came over HTTP with its own Message-ID may show none of the signs below. If
+    it loops, it is recognized on its second pass, when it has an id that ``requests_of`` has
+    derived.
     """
     # The header is Notify's if the Message-ID was built from its value, if Notify's other headers
     # accompany it, or if its value has the form of a derived id.

@@ -61,21 +61,23 @@ def accept_finished(
     submissions, per_token = submit_finished(services, key, email, trace), _per_token(email)
     publishing = partial(publish, services, key.name)
     admissions = services.stores.admissions
-    # This sets each submission's ``use``, which says how its id was used before, and its
-    # ``refusal``.
+    # ``accept_together`` determines each submission's ``refusal`` (its error, if any) and its
+    # ``use``, which says how its id was used before. ``CONFLICT`` means that a different request
+    # has the id.
     allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
     first = submissions[0]
-    # Over SMTP, the other recipients' ids cannot be derived from the first, so they are stored
-    # under it. A test key sends and stores nothing.
+    # Over SMTP, the other recipients' ids cannot be derived from the first recipient's id, so they
+    # are stored under that id. That is not needed for a test key, which sends nothing.
     if email.id is None and submissions[1:] and not (key.test or first.refusal):
         admissions.record_recipients(
             first.id, first.admission.kept, [each.id for each in submissions[1:]]
         )
     may_be_repeat = first.use is IdUse.CONFLICT and email.id and not key.test
     if may_be_repeat and was_sent_otherwise(first):
-        # ``CLAIMED`` answers it as a repeat of a request that a worker has already handled.
+        # Report the email as a duplicate. ``CLAIMED`` is the use of an id whose request a worker
+        # has already handled.
         first.use, submissions = IdUse.CLAIMED, [first]
-    # The results do not need the emails' content.
+    # Free the memory of the emails' content, which the results do not need.
     for each in submissions:
         each.notification = None
     return submissions, allowance
@@ -91,11 +93,13 @@ def _submit(
 ) -> list[Submission]:
     """Checks each request, and gives it a hash that ignores Content-IDs if the email uses any.
 
-    A retry of such an email may have new random Content-IDs. The request's own hash is kept as
-    ``other_hash``, because release 0.8 and ``Client`` store that one.
+    A retry of such an email may have new random Content-IDs. The hash that includes the Content-IDs
+    is kept as ``other_hash``, and is tried if the id seems to conflict, because release 0.8 and the
+    Python ``Client`` store that hash.
     """
     first = requests[0]
-    # An id that is derived from the email's exact bytes cannot be shared by a rebuilt email.
+    # If the caller chose no id, the id begins with ``mime_hash``. A rebuilt email then gets another
+    # id anyway, so it needs no hash that ignores Content-IDs.
     is_of_bytes = (first.id or "").startswith(f"smtp-{first.mime_hash}")
     stable = None if is_of_bytes else hash_without_content_ids(first.mime or "")
     if stable is None:
@@ -112,7 +116,7 @@ def _submit(
 def _keeps_from(key: ApiKey, settings: Settings) -> bool:
     """Whether the email's From address becomes its sender: only if the key allows some senders.
 
-    A key that allows any sender, such as that of ``notify up``, counts only if the configuration
-    allows some senders too.
+    A key that allows any sender, such as the key for local development from ``notify up``, counts
+    only if the configuration allows some senders too.
     """
     return may_have_senders(settings) if ANY_SENDER in key.senders else bool(key.senders)

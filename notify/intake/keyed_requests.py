@@ -3,10 +3,10 @@
 ``submit_request`` validates one request without contacting a server, and returns a ``Submission``.
 ``accept_requests`` takes a batch of submissions, and publishes or schedules them.
 
-The logic of both steps is in ``accepting``. This module supplies it with the process's settings and
-connections, and adds the one check that needs Redis: that the request's tenant (the customer on
-whose behalf it is sent) exists, and that the key may use the tenant's sender address. The other
-checks of a key are in ``permissions``.
+The logic of both steps is in the module ``accepting``. This module supplies it with the process's
+settings and connections, and adds the one check that needs Redis: that the request's tenant (the
+customer on whose behalf it is sent) exists, and that the key may use the tenant's sender address.
+The other checks of a key are in the module ``permissions``.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -55,7 +55,7 @@ def accept_requests(
 
     Each submission records its own result. Returns the submissions that ``record_refusals`` has
     checked, and what is left of the key's rate limit. If ``rate_limited`` is false, no limit
-    applies, and ``fairness`` does not divert a burst to the bulk queues either.
+    applies, and a burst of requests is not moved to the slower bulk queues either.
     """
     valid = record_refusals(services, key, submissions)
     publishing = partial(publish, services, key.name if rate_limited else None)
@@ -71,8 +71,9 @@ def record_refusals(
 ) -> list[Submission]:
     """Sets the ``error`` of each submission that fails the check of its tenant.
 
-    Returns all submissions that were checked: those that had no error, or only a ``send_at`` in the
-    past, which is no error if the request turns out to repeat an accepted one.
+    Returns all submissions that were checked, whether they passed or not. Those with an earlier
+    error are not checked, unless the error is a ``send_at`` in the past (``is_overdue``). Such a
+    request is still accepted if it turns out to repeat an accepted one.
     """
     valid = [
         (each, each.notification)

@@ -50,8 +50,9 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
     if request.sender and _is_sender_ignored(request, key, settings):
         request = replace(request, sender=None)
     _authorize_email_fields(request, key)
-    # ``to`` overrides a stored person's addresses. Without this check, any application could have
-    # the link to another person's preferences mailed to itself.
+    # ``to`` overrides a stored person's addresses. A message can contain the link at which its
+    # person changes their preferences, and without this check any application could have that link
+    # mailed to itself.
     if request.to and "people" not in key.scopes:
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
@@ -63,11 +64,16 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
     for name in _RESERVED_LABELS:
         if name in request.labels and name not in always:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
+    # A key that is limited to templates must not add links to a message through the display name.
     if key.templates is not None:
         request = _with_harmless_name(request)
+    # These settings of a key label its emails as *required*, so that an unsubscribe does not stop
+    # them. With ``required_email_always``, that holds even for an email with mailing-list headers.
     if (key.required_email or always) and request.channel == "email":
         request = replace(request, labels={REQUIRED_LABEL: "true", **always, **request.labels})
     recipient = request.recipient
+    # An event for a tenant's webhook endpoints has a reserved placeholder URL as its recipient.
+    # ``checked_recipient`` refuses that, so only a key with the scope "endpoints" can send one.
     if not (request.tenant and is_event_request(request) and "endpoints" in key.scopes):
         recipient = checked_recipient(request.channel, recipient, settings)
     # ``dataclasses.replace`` would take twice as long for so many fields.

@@ -102,6 +102,8 @@ class SendRequest(MessageFields):
 
         A ``local_time``, which is a time in the recipient's zone, must have passed in every zone.
         """
+        # With a ``local_time``, ``send_at`` is that time in the earliest zone, and the latest zone
+        # reaches it ``ALL_ZONES`` (26 hours) later.
         grace = JUST_PASSED + ALL_ZONES if self.local_time else JUST_PASSED
         return self.send_at is not None and self.send_at < now - grace
 
@@ -109,9 +111,9 @@ class SendRequest(MessageFields):
         """Returns the hash by which a retry of this request is recognized.
 
         ``recipient`` is the normalised recipient. For a request with a template, the hash covers
-        the request's fields, and not the rendered content. A MIME email has ``mime_hash``. For
-        other requests the result is empty, and the hash of the notification's content is used
-        instead.
+        the request's fields, and not the rendered content. A MIME email has ``mime_hash`` instead,
+        and a sequence's step has ``fixed_hash``. For other requests the result is empty, and the
+        hash of the notification's content is used instead.
 
         Hashes are stored, so the computation must never change. A field counts only if it is set,
         so a new field does not change the hashes of requests that do not use it.

@@ -7,8 +7,9 @@ each row of a file) may be resumed. Both need the template as it was when they w
     template-history:NAME    the versions that workers have read, by when they last were current
     template-file:HASH       the versions with which a file of recipients was sent
 
-A program that publishes runs can supply a version's files, but only workers add to a history. A
-version that no worker has read from its own files is therefore used only for the runs that name it.
+A program that publishes runs can store a version's files too, but only workers add a version to a
+history, after reading it from their own template files. A version that is in no history is used
+only for the runs that name it.
 """
 
 import time
@@ -69,7 +70,10 @@ class TemplateVersions:
         self._replication.confirm(self._prefix, *commands)
 
     def of_file(self, file_hash: str) -> list[str]:
-        """Returns the versions with which batches of this file have begun."""
+        """Returns the versions with which batches of this file have begun.
+
+        A batch that is resumed after its template was edited finds its original version among them.
+        """
         versions: Command[list[str]] = Command(
             "SMEMBERS", self._file_key(file_hash), read_only=True
         )

@@ -2,9 +2,9 @@
 
 A suppression blocks messages to one address. With the scope "all", as after a bounce, it stops
 every message. With the scope "optional", as after an unsubscribe, it lets urgent and required
-messages through, such as a password reset. An opt-out of marketing also spares the categories that
-are configured as not marketing. A category groups the messages that a person can switch off
-together.
+messages through, such as a password reset. An opt-out of WhatsApp's marketing messages
+(``CauseKind.MARKETING``) also spares the categories that are configured as not marketing. A
+category groups the messages that a person can switch off together.
 
 ``classify`` reads the message once, and ``is_stopped`` needs only the result. Neither does I/O.
 """
@@ -58,13 +58,15 @@ def classify(
     if category is not None and category.required:
         return class_in(category, urgent=urgent, optional=Conditions.of(message.labels).optional)
     marketing = category.marketing if category else None
+    # An email without a category can be marked as required by a label.
     return MessageClass(urgent, is_required_email(message), marketing)
 
 
 def class_in(category: CategorySettings | None, *, urgent: bool, optional: bool) -> MessageClass:
     """Returns the class of a category's messages.
 
-    With ``optional``, they do not count as required even if the category is.
+    ``optional`` says that the person may opt out of these particular messages, which then do not
+    count as required even if their category is.
     """
     if category is not None and category.required:
         return MessageClass(urgent, required=not optional)

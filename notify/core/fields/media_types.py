@@ -9,7 +9,8 @@ if TYPE_CHECKING:
     import mimetypes
 
 UNKNOWN_TYPE: Final = "application/octet-stream"
-# Parts of these types have rules of their own, and must not be encoded.
+# The types message/* and multipart/* are excluded, because such MIME parts have rules of their own,
+# and must not be encoded.
 _TYPE: Final = r"(?!message/|multipart/)[a-z]{1,20}/[a-z0-9][a-z0-9.+-]{0,99}"
 _VALUE: Final = r"[A-Za-z0-9][A-Za-z0-9._+-]{0,39}|\"[A-Za-z0-9][A-Za-z0-9 .,:/_+-]{0,59}\""
 # The file name and the boundary are set elsewhere.
@@ -17,7 +18,7 @@ _PARAMETER: Final = rf"(?!name=|filename=|boundary=)[a-z][a-z0-9-]{{0,29}}=(?:{_
 MEDIA_TYPE: Final = re.compile(rf"{_TYPE}(?:; {_PARAMETER}){{0,5}}")
 _COMPRESSED_TYPES: Final = {"gzip": "application/gzip", "bzip2": "application/x-bzip2"}
 _OFFICE: Final = "application/vnd.openxmlformats-officedocument"
-# Python 3.11 does not know these.
+# Extensions that the table of media types in Python 3.11 lacks.
 _NEWER_TYPES: Final = {
     ".docx": f"{_OFFICE}.wordprocessingml.document",
     ".xlsx": f"{_OFFICE}.spreadsheetml.sheet",
@@ -46,7 +47,8 @@ def media_type(file: str, *, inline: bool = False) -> str:
     """Returns an attachment's default media type, from the file name.
 
     The result is part of the hashes that detect duplicate requests, so it must not change for any
-    name. ``outgoing_type`` recognizes more types when the email is sent.
+    name. Only an ``inline`` attachment gets one of ``_NEWER_TYPES`` here. The others get such a
+    type from ``outgoing_type``, when the email is sent.
     """
     found, compression = _media_types().guess_type(f"./{file}")
     if compression is not None:

@@ -111,8 +111,9 @@ class NotificationRecord:
     """The ``traceparent`` header for the notification's callbacks. A record without a callback has
     none."""
     moved: bool = False
-    """Whether the notification was moved to the bulk queues to be fair to other senders. Its
-    callbacks then use those queues too. It is set only in a record with a callback.
+    """Whether the notification was part of a burst that was moved to the slower bulk queues, so
+    that it would not delay other senders. Its callbacks then use those queues too. It is set only
+    in a record with a callback.
     """
     route: str | None = None
     """The sender and the destination, by which consecutive failed receipts are counted; see
@@ -126,8 +127,9 @@ class NotificationRecord:
     country: str | None = field(default=None, compare=False)
     """The destination of its phone number, such as "+49" or "+1 JM"; see ``recipients.routes``."""
     second_try_until: datetime | None = None
-    """The deadline until which an "undelivered" receipt causes a second try; see ``second_tries``.
-    It is removed once such a receipt has arrived and it is certain that no second try will follow.
+    """The deadline until which an "undelivered" receipt causes a second try; see the module
+    ``second_tries``. The deadline is removed once such a receipt has arrived and it is certain that
+    no second try will follow.
     """
     is_second_try: bool = False
     """Whether this generation is a second try. Read it with ``second_tries.is_second_try``, which
@@ -138,8 +140,9 @@ class NotificationRecord:
     accepted. It is not stored as a record: its attempts are added to the record of the first try.
     """
     result: Result | None = field(default=None, compare=False)
-    """A run's result, which is added in the archive shortly after each change; see ``results``."""
+    """A run's result, which is added in the archive shortly after each change to the run."""
     result_cause: str | None = field(default=None, compare=False)
+    """Why the run has not reached its person, such as a failure's reason."""
 
     @property
     def kind(self) -> Kind:

@@ -7,6 +7,12 @@ A start may be interrupted between any two writes. A repeat of the request takes
 stored plan, and submits the steps again under the same ids, which completes the sequence without
 duplicates. Every step counts as accepted at the time of the original start, so a cancellation or an
 erasure that came in between also covers the steps that the repeat adds.
+
+A step's ``Submission`` is its checked request, with these attributes:
+
+    admission   the step's hashes and its time of acceptance, which Redis keeps as a *note*
+    error       why the step is invalid, or could not be stored
+    refusal     the same, but None if an earlier attempt has already stored the step
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -46,7 +52,7 @@ class StartedSequence(NamedTuple):
 class SequenceStart:
     """One attempt to start a sequence. Call ``preview`` or ``run`` once; both block.
 
-    ``store_sequences`` calls the other public methods, in the order in which they are defined.
+    ``store_sequences`` calls ``draft``, ``claim``, ``follow_stored`` and ``finish``, in that order.
     ``builder`` has the request and its API key, and computes the plan and each step's submission.
     ``check`` is a callback that makes those checks of the steps that need a server, and sets each
     refused step's ``error``. ``on_allowance`` is called with what is left of the API key's rate
@@ -128,14 +134,16 @@ class SequenceStart:
                 raise each.refusal.with_id(self.result.plan.id)
         if self.is_duplicate:
             # This repeat may have added steps that an earlier cancellation covers. Redis may forget
-            # that cancellation before they are due, so apply it to their schedules now.
+            # that cancellation before the steps are due, and they would then be sent. So end their
+            # schedules now.
             self.builder.scheduler.end_if_cancelled([each.id for each in self.steps])
         return self.result
 
     def _warnings(self) -> tuple[str, ...]:
-        """Returns a warning for each role (a further recipient) whose person is not stored.
+        """Returns a warning for each of the request's roles whose person is not stored.
 
-        That is no error, because the person may be stored before the step is due.
+        A role is a name, such as "manager", for another person to whom steps can be sent. A missing
+        person is no error, because they may be stored before the step is due.
         """
         return tuple(
             f"roles.{role}: names no stored person; store them before their step is due"
@@ -180,7 +188,9 @@ class SequenceStart:
         return min(each.at for each in notes.values())
 
     def _take_tokens(self, count: int) -> None:
+        """Charges ``count`` steps to the API key's rate limit. Raises ``RateExceeded``."""
         key = self.builder.key
+        # With ``as_debt``, all steps are granted if one token is left, and the key owes the rest.
         if key and (allowance := take_tokens(key, count, self.stores.admissions, as_debt=True)):
             self.on_allowance(allowance)
             if allowance.granted < count:
@@ -189,6 +199,7 @@ class SequenceStart:
     def _missing_steps(self, plan: SequencePlan) -> list[Submission]:
         """Builds the submissions for those steps of a stored plan that could still be sent."""
         erased = {key for key, each in self.people.items() if each.erased_since(plan.started_at)}
+        # Steps are sent on the channel ``PERSON``, so that channel's retention applies.
         now, retention = site_now() + _MARGIN, self.builder.settings.retention(PERSON)
         # Leave out a step that was too late from the start, that a cancellation or an
         # acknowledgement of the sequence stops, or whose recipient or sequence's person was erased.
@@ -225,6 +236,8 @@ def store_sequences(starts: Sequence[SequenceStart]) -> list[StartedSequence | E
     except LedgerUnavailable as error:  # Fail the rest too, or each would time out in turn.
         for each in starts:
             each.result = each.result or error
+    # Accept the steps of all starts that have a plan. ``claim`` has already charged the rate limit,
+    # and ``waits=False`` leaves the wait for the disk to the caller.
     if steps := [step for e in starts if isinstance(e.result, StartedSequence) for step in e.steps]:
         first, admissions = starts[0], starts[0].stores.admissions
         key, scheduler = first.builder.key, first.builder.scheduler
@@ -295,8 +308,9 @@ def _read(starts: Sequence[SequenceStart]) -> None:
     for start, plan, own in zip(starts, plans, ids, strict=True):
         start.stored, start.people = plan.reply, {person_key(id): people[id].reply for id in own}
         if plan.reply is None and restore.reply.waiting:
-            # A new plan could be wrong until Redis is restored: the request may repeat one whose
-            # plan was lost, and the people's time zones may be missing.
+            # ``waiting`` says that Redis has lost data, and is not yet restored from the SQL
+            # archive. A new plan could be wrong until then: the request may repeat one whose plan
+            # was lost, and the people's time zones may be missing.
             start.result = LedgerUnavailable("Redis has lost data, and is not restored yet")
 
 
@@ -309,6 +323,7 @@ def _taken_ids(starts: Sequence[SequenceStart]) -> set[str]:
 
 
 def _add_plans(starts: Sequence[SequenceStart]) -> None:
+    """Stores each new plan unless its id has one, and sets ``stored`` to the plan in Redis."""
     first, new = starts[0], [(each, each.new) for each in starts if each.new]
     retention = first.builder.settings.retention(PERSON)
     stored = first.stores.sequences.add([plan for _, plan in new], retention)

@@ -96,6 +96,7 @@ def subjects_after(connection: Connection, family: str, after: str, limit: int) 
     Only those with the prefix ``family`` are returned. That prefix must end with a colon.
     """
     query = select(_COLUMNS.subject).distinct().order_by(_COLUMNS.subject).limit(limit)
+    # A semicolon is the character after the colon, so it ends the range of the prefix.
     within = _COLUMNS.subject > max(after, family), _COLUMNS.subject < f"{family[:-1]};"
     return [*connection.scalars(query.where(*within))]
 
@@ -113,6 +114,8 @@ def save_changes(connection: Connection, changes: Sequence[Change], last: int) -
         if not is_new(change, history):
             continue
         if change.mode is ChangeMode.FORGET:
+            # This change is an erasure. ``fold`` replays changes, and so gives the fields that
+            # survive it. They become the change's ``set``, the fields that it writes.
             earlier = [each for each in history if _order(each) < _order(change)]
             change = replace(change, set=fold([*earlier, change]), keep=())
             for each in earlier:
@@ -142,6 +145,7 @@ def is_new(change: Change, history: Sequence[Change]) -> bool:
 
 
 def _order(change: Change) -> tuple[int, ...]:
+    """Returns a sort key from the entry id, which is "MILLISECONDS-NUMBER"."""
     return tuple(map(int, change.entry.split("-")))
 
 

@@ -63,8 +63,8 @@ class ItemKey(NamedTuple):
 class InboxStore(Database):
     """Adds, lists, marks and deletes inbox items.
 
-    ``key`` is always the hash of a person's id. ``part`` limits a method to one tenant's items,
-    optionally together with the items that have no tenant.
+    ``key`` is always the hash of a person's id. ``part`` limits a method to the items of one tenant
+    (a customer organization), optionally together with the items that have no tenant.
     """
 
     def __init__(
@@ -198,6 +198,7 @@ class InboxStore(Database):
 
     def with_prefix(self, prefix: str, *, after: str, limit: int) -> list[ItemKey]:
         """Returns the next items whose ids begin with ``prefix``, in the order of their ids."""
+        # "~" sorts after every character that an id can have.
         query = _KEYS.where(_ITEMS.id > max(prefix, after), _ITEMS.id < f"{prefix}~")
         with self.reading() as connection:
             return [*starmap(ItemKey, connection.execute(query.order_by(_ITEMS.id).limit(limit)))]
@@ -257,7 +258,8 @@ def _replace_older(connection: Connection, items: Sequence[NewItem], retention: 
 
 
 def _in_view(query: Select[Any], key: str, view: View, part: InboxPart | None) -> Select[Any]:
-    # Without statistics, SQLite may prefer the primary key, and read all of the person's items.
+    # Name the index, because without statistics SQLite may prefer the primary key, and read all of
+    # the person's items. ``with_general`` says that the items without a tenant are wanted too.
     is_one_tenant = part and not part.with_general
     index = f"inbox_items_{view}_tenant" if is_one_tenant else f"inbox_items_{view}"
     query = query.with_hint(INBOX_ITEMS, f"INDEXED BY {index}", "sqlite")

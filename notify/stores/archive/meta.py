@@ -2,7 +2,7 @@
 
 The table holds counters, the positions of background jobs, leases, and the archive's *identity*: a
 random number by which Redis recognizes the archive that it belongs to.
-``core.storage.archive_meta`` names the rows that are compared with Redis.
+The module ``core.storage.archive_meta`` names the rows that are compared with Redis.
 """
 
 import secrets
@@ -103,14 +103,15 @@ def identify(connection: Connection) -> dict[str, int]:
     """Returns the rows of ``meta``, and adds an identity if there is none.
 
     The caller must hold the lock from ``last_change(connection, lock=True)``, so that two processes
-    cannot both add one. That is the lock of the change log, the history of people's data.
+    cannot both add one. That lock otherwise serves the writers of the change log, the history of
+    people's data.
     """
     rows = meta_rows(connection)
     if IDENTITY not in rows:
         # An archive that has been used but has no identity was written by release 0.5 or earlier.
-        # Use shows in the number of the last logged change, or in the checkpoint of the counter
-        # that numbers changes to records. All such archives get the identity ``EARLIER_ARCHIVE``,
-        # which is 1, so random identities begin at 2.
+        # It has been used if either of two counters is above 0: ``LAST_CHANGE`` for the change log,
+        # or ``CHECKPOINT`` for the records of notifications. All such archives get the identity
+        # ``EARLIER_ARCHIVE``, which is 1, so random identities begin at 2.
         is_earlier = rows[LAST_CHANGE] or rows.get(CHECKPOINT)
         rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
         connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))

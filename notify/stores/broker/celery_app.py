@@ -21,7 +21,7 @@ _SOCKET_TIMEOUT = 10
 
 
 class VerifiedAmqp(AMQP):
-    """Makes Celery use ``VerifiedConnection`` wherever it connects."""
+    """Makes Celery always connect with ``VerifiedConnection``, which verifies TLS host names."""
 
     Connection = VerifiedConnection
 
@@ -77,7 +77,8 @@ def celery_settings(settings: Settings) -> dict[str, Any]:
         "worker_cancel_long_running_tasks_on_connection_loss": False,
         # These three settings are for the queue that gets the replies to "celery inspect". RabbitMQ
         # 4.3 refuses a queue that is transient and not exclusive, so this one is durable and
-        # expires when unused. ControlMailbox defines each worker's own control queue.
+        # expires when unused. Each worker's own control queue is defined by
+        # ``kombu_internals.ControlMailbox``.
         "control_queue_exclusive": False,
         "control_queue_durable": True,
         "control_queue_expires": 60.0,
@@ -90,13 +91,14 @@ def celery_settings(settings: Settings) -> dict[str, Any]:
 def task_queues(pairs: Sequence[tuple[str, str]]) -> list[Queue]:
     """Returns kombu's definition of the work queue for each (channel, priority) pair.
 
-    The definitions match ``topology`` exactly, so that Celery can declare the queues too.
+    The definitions match the module ``topology`` exactly, so that Celery can declare them too.
     """
     plan = topology.build(pairs, [1], 1)
     exchanges = {
         each.name: Exchange(each.name, type=each.type, durable=True, arguments=each.arguments)
         for each in plan.exchanges
     }
+    # ``returns`` is the exchange through which messages come back from the delay queues.
     main, returns = exchanges[topology.EXCHANGE], exchanges[topology.RETURN_EXCHANGE]
     arguments = {queue.name: queue.arguments for queue in plan.queues}
     return [

@@ -8,11 +8,19 @@ is a kind and a value, such as "template welcome". Each cancellation is stored t
     PREFIX:cancellation:HASH   the *subject*: a copy that goes through the change log to the SQL
                                archive, so that it can be restored; HASH is the selector's hash
 
-The subject has the field ``kept_until``, and either ``entry`` or ``lifted``, the time at which the
-cancellation was withdrawn, in milliseconds. A selector's value may name a person, so ``entry`` is
-the JSON with the hash in place of that value, and the subject's field ``selector`` never leaves
-Redis. If that field is lost or erased, the cancellation stays in force under its hashed selector,
-so readers ask for both forms. ``expiring_subjects`` explains how subjects expire.
+A selector's value may name a person, so it never leaves Redis. If the value is lost or erased, the
+cancellation stays in force under its *hashed selector*, which has the hash in place of the value.
+Workers therefore look for both forms. The module ``expiring_subjects`` explains how subjects
+expire.
+
+The subject's fields are:
+
+    kept_until   when the cancellation expires, in epoch seconds
+    entry        its JSON, with the hash in place of the selector's value
+    lifted       instead of ``entry``: when it was withdrawn, in epoch milliseconds
+    selector     the plain selector; this field is not copied to the change log
+
+In the JSON, ``before`` is the *cutoff*: the cancellation covers what was accepted before that time.
 """
 
 import json
@@ -55,9 +63,9 @@ def script_arguments(selector: str, stored: str) -> tuple[str, str, str, str, st
     (``entry``), and ``kept_until`` in epoch seconds.
     """
     values, hashed = json.loads(stored), hashed_selector(selector)
-    # ``before`` is the cutoff: the cancellation covers the notifications accepted before then.
     before = int(datetime.fromisoformat(values["before"]).timestamp())
-    until = int(values.get("kept_until") or before + CANCELLATIONS_KEPT)  # 0.2 did not store it
+    # Release 0.2 did not store ``kept_until``.
+    until = int(values.get("kept_until") or before + CANCELLATIONS_KEPT)
     entry = json.dumps(values | {"value": hashed.partition(" ")[2]}, sort_keys=True)
     return cancellation_subject(selector), selector, hashed, stored, entry, until
 
@@ -66,12 +74,14 @@ def _hash(selector: str) -> str:
     return blake2b(selector.encode(errors="replace"), digest_size=16).hexdigest()
 
 
-# Lua functions. ``put_in_force`` writes a cancellation into the hash that workers read.
+# Lua functions. ``put_in_force`` writes a cancellation into the hash that workers read, and makes
+# the hash last at least as long as that cancellation.
 #
 # ``apply_cancellation`` makes that hash agree with a restored subject, whose fields are ``fact``.
-# It first removes the cancellation that the subject had before the restore, unless the hash has one
-# with another cutoff by now. It then puts the restored one in force, unless that was lifted or has
-# expired: under its plain selector if that is still known, and otherwise under the hashed one.
+# It first removes the cancellation that the subject had before the restore. The exception is a
+# cancellation with another cutoff, which a process of release 0.4 or earlier has stored without
+# updating the subject. It then puts the restored cancellation in force, unless it was lifted or has
+# expired. It uses the plain selector if that is still known, and otherwise the hashed one.
 CANCELLATION_FUNCTIONS: Final = f"""
 local CANCELLATIONS = '{CANCELLATIONS}'
 local function put_in_force(cancelled, selector, json, kept_until)
@@ -164,7 +174,9 @@ return 1
 )
 
 # Removes a selector's value from Redis, for an erasure of personal data. The cancellation moves to
-# its hashed selector, as in a restore. Returns 0 if it has changed since it was read, or else 1.
+# its hashed selector, as in a restore. If the hashed selector already has a cancellation with a
+# later cutoff, that one stays. Returns 0 if the cancellation has changed since the caller read it,
+# or else 1.
 CONCEAL: Final = Script(
     PRELUDE
     + """

@@ -15,8 +15,8 @@ microseconds. The fields are:
     d:HASH                         a push device: when it was last registered, and its address
 
 Each device also has the Redis hash ``PREFIX:device:HASH``, whose field ``owner`` is its person's
-HASH. Both kinds of key are written through the change log (``changes``), so that they can be
-restored from SQL.
+HASH. Changes to both kinds of key are appended to the *change log* (see the module ``changes``), a
+stream that is copied to SQL so that the keys can be restored.
 
 In every script, KEYS are the person's key and the change log. ARGV begins with the time (empty for
 the server's clock), the prefix, the person's HASH and the change's author.
@@ -89,17 +89,27 @@ end
 # Applies one ``PersonUpdate``: its fields, properties, preferences and devices, in that order.
 # Further ARGV: the action's name for the log, a device's lifetime, the most devices that a person
 # may have, and the update as JSON. In that JSON, ``opt_outs`` is "keep" to leave stored opt-outs in
-# place, or "count" for a dry run that only returns the flags.
+# place, or "count" for a dry run that only returns the flags. ``addresses`` has the hashes of the
+# changed addresses, for the index.
 # Returns three flags: whether the person has changed, whether the update asks to end a stored
 # opt-out, and whether a new SMS number removes the WhatsApp number. The reply is empty if the
 # person would have too many properties.
 #
 # Fields: a new SMS number removes a WhatsApp number that was the same phone. While Redis is being
 # restored (``lost`` is set in ``PREFIX:consent``), the earlier numbers may be missing. The script
-# then logs the marker ``WHATSAPP_IF_LEFT``, which leaves that decision to the restore.
+# then cannot tell whether to remove the WhatsApp number. It logs the marker ``WHATSAPP_IF_LEFT``
+# among the deleted fields, and the restore decides when it replays the log.
 #
 # Preferences: each is a field's name and a choice ("1", "0", or "" to remove it). The channel "*"
-# stands for the whole category. ``RECIPIENT`` begins the author of a person's own choice.
+# stands for the whole category. An author that begins with ``RECIPIENT`` marks a choice that the
+# person has made themselves. ``prefer`` applies one choice. Before it writes, ``stays`` checks
+# whether somebody other than the person would end a stored opt-out. If so, ``contradicts``, the
+# second flag, is set, and the opt-out is kept if ``opt_outs`` is set. ``was_off`` has the opt-outs
+# from before this update, ``had_opt_in`` the categories that had an opt-in, and ``chosen`` the
+# update's choices that are not imported.
+#
+# Devices: registering a device takes it from its previous owner. Afterwards, the expired devices
+# are removed, and so are the oldest ones beyond the maximum.
 #
 # Preferences and devices that are imported from an export also have their original time
 # (``known_at``), and preferences their author (``known_by``). They never replace anything newer.

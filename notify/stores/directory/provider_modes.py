@@ -9,7 +9,8 @@ at a set time. Each mode is stored twice:
                                             exists for a provider that was enabled again
 
 The change log is the list of changes in Redis that is copied to SQL, and from which lost data is
-restored. It cannot restore a key that expires, hence the copy; see ``expiring_subjects``.
+restored. A restore does not bring back a key's expiry, so the copy has the expiry as a field. The
+module ``expiring_subjects`` has the Lua helpers for such copies.
 """
 
 from typing import Final
@@ -45,14 +46,17 @@ end
 """Lua functions, which need ``EXPIRING_SUBJECT_FUNCTIONS``.
 
 ``mode_fact`` builds the copy's fields (a ``fact``) from the key that workers read, and
-``apply_mode`` writes that key from a restored copy. ``adopt_mode`` compares the key with the copy's
-fields (``known``), and returns up-to-date fields if they differ. ``prefix`` ends with a colon, and
+``apply_mode`` writes that key from a restored copy. ``adopt_mode`` is for a mode that release 0.4
+or earlier has set, since those releases wrote no copy. It compares the key with the copy's fields
+(``known``), and returns new fields for the copy if they differ. ``prefix`` ends with a colon, and
 ``account`` is "CHANNEL:PROVIDER".
 
 The copy's field ``kept_until`` is its expiry in epoch seconds. It outlasts the mode by
-``FACT_KEPT`` seconds, so that it can still correct an old backup.
+``FACT_KEPT`` seconds, so that a restore from an older backup does not bring back a mode that was
+replaced since.
 
 After a loss of data, notifications wait until the restore is complete. If ``apply_mode`` changes a
 mode, it sets the key ``consent:settling`` for two seconds. The restore does not complete while that
-key exists, so workers learn of a disabled provider before they send again.
+key exists. Workers read the modes once a second, so they learn of a disabled provider before they
+send again.
 """

@@ -14,11 +14,12 @@ claim also deletes the note, so notes take memory only for the backlog. A note i
     pending or accepted|hash|send_at|accepted at|channel|priority|request hash|details
 
 ``details`` is a JSON array of the masked recipient, the template, the labels, the recipient's hash,
-the callback, and the offset of the ``send_at``'s time zone if it has one. The notes that 0.2 has
-stored end after the priority, and those of 0.3 and 0.4 after the labels.
+the callback, and the offset of the ``send_at``'s time zone if it has one. The notes that release
+0.2 has stored end after the priority, and those of 0.3 and 0.4 after the labels.
 
-``intake.fairness`` moves a burst from one *sender* (an application, or one of its customers) to the
-slower bulk queues, so that it delays nobody else. This module counts what each sender has there.
+The module ``intake.fairness`` moves a burst from one *sender* (an application, or one of its
+customers) to the slower bulk queues, so that it delays nobody else. This module counts what each
+sender has there.
 """
 
 import json
@@ -54,7 +55,7 @@ _PROBE_EVERY: Final = 0.25
 # use, and how long the key of ``any_moved_key`` is kept.
 _MOVED_KEPT: Final = 300
 _ANY_MOVED_KEPT: Final = 7 * 86400
-# How far a sender's count may exceed the known length of the bulk queues.
+# How far a sender's count in the bulk queues may exceed the known length of those queues.
 _UNCONFIRMED_AT_MOST: Final = 2000
 _encode: Final = reused_encoder()
 
@@ -75,14 +76,17 @@ class IdUse(StrEnum):
     """The same request was accepted, and its queued message was lost. The repeat can be sent."""
     FAILED = "failed"
     UNKNOWN = "unknown"
-    """FAILED and UNKNOWN: ``notify recover`` has ended the same request in that state. The repeat
-    is not sent, but replaces the dead letter if that was lost."""
+    """FAILED and UNKNOWN: after a loss of data, the command ``notify recover`` has ended the same
+    request as failed, or as possibly sent. The repeat is not sent. It only replaces the dead letter
+    (the stored copy of a failed notification), if that was lost too.
+    """
     ROUTED = "routed"
     """The same request has finished creating other notifications, as a workflow creates messages,
     and one of these descendants was lost. The repeat publishes the descendant again."""
     INCOMPLETE = "incomplete"
-    """The same run (a workflow for one person) or broadcast has lost a descendant, and either still
-    waits or has ended in another state than routed."""
+    """The same run (a workflow for one person) or broadcast has lost a descendant, as with
+    ``ROUTED``. But it has not finished normally: it still waits, or has ended in another way.
+    """
     CONFLICT = "conflict"
     """The id belongs to a request with other content, or with another ``send_at``."""
 
@@ -164,9 +168,9 @@ class Allowance:
 def admission_keys(prefix: str, id: str) -> tuple[str, str]:
     """Returns the key of an id's note, and the key under which 0.2 stored it.
 
-    The providers' rate limits and breakers use the old key's prefix too, so an id could spell one
-    of their keys. The old key is therefore never written, and only ``scripts.NOTE_FUNCTIONS``,
-    which check its type, may read or delete it.
+    The keys of the providers' rate limits and circuit breakers begin with "PREFIX:a:" too, so an
+    id's old key could be one of theirs. The old key is therefore never written, and only
+    ``scripts.NOTE_FUNCTIONS``, which check its type, may read or delete it.
     """
     return f"{prefix}:note:{id}", f"{prefix}:a:{id}"
 
@@ -233,8 +237,11 @@ class Admissions:
     No method raises: while Redis is unavailable, every id counts as new and no rate is limited.
     After a failure, calls skip Redis until a background thread has reached it again, so that
     requests do not all wait for a frozen server. If only one shard of a cluster is down, only the
-    ids on that shard count as new. ``at_home`` keeps the notes on the main Redis even if there is a
-    cluster.
+    ids on that shard count as new.
+
+    A site has one *main Redis*, and may also have a Redis cluster for the ledger. A note is stored
+    beside its id's record, in the id's *partition* of the ledger. ``at_home`` keeps the notes on
+    the main Redis even if there is a cluster.
     """
 
     def __init__(
@@ -321,9 +328,10 @@ class Admissions:
             if not beside and use in _CANCELLABLE:
                 fields = stored_forms([f"{ID} {id}"])
                 cancellations[n] = Command("HMGET", cancelled, *fields, parse=any, read_only=True)
-            # The script says ``ROUTED`` for every id that has finished creating others. Runs and
-            # broadcasts, whose channel is ``PERSON``, may also have created some without being
-            # routed. Both are ordinary repeats (``CLAIMED``) unless a descendant was lost.
+            # The script says ``ROUTED`` for every id that has finished creating others. A run or a
+            # broadcast, whose channel is ``PERSON``, may also have created others while the script
+            # says ``CLAIMED``. In both cases the result is ``CLAIMED``, an ordinary repeat, unless
+            # a descendant was lost. Then it is ``ROUTED`` or ``INCOMPLETE``.
             if use is IdUse.ROUTED or (use is IdUse.CLAIMED and admissions[n][0].channel == PERSON):
                 losses[n] = Command("EXISTS", incomplete_key(self._prefix, id), read_only=True)
         if self._execute([*cancellations.values(), *losses.values()]):
@@ -376,7 +384,10 @@ class Admissions:
         self._execute([self._any_moved_command(), self._in_bulk_command(sender, count, waiting)])
 
     def record_any_moved(self) -> None:
-        """Tells a later recovery that the bulk queues may have had normal notifications."""
+        """Records that notifications of normal priority may be in the bulk queues.
+
+        If a bulk queue loses its messages, ``notify recover`` then also looks for normal ones.
+        """
         self._execute([self._any_moved_command()])
 
     def record_in_bulk(self, sender: str, count: int, *, waiting: int) -> None:

@@ -52,8 +52,10 @@ class NewGeneration:
     """A request to replay a dead letter. Each replay is a new *generation*: a new send of its id.
 
     ``envelope`` is the message to publish, and has the new generation's number. ``archived`` is the
-    dead letter's attempt number, and ``content_hash`` the hash of its content before any edit.
-    ``retention`` is the number of seconds to keep the record.
+    dead letter's attempt number. If the ledger's record still waits for that attempt, its message
+    went to the archive instead of a worker, and may be replayed. ``content_hash`` is the hash of
+    the dead letter's content before any edit, and shows whether the record is of the same
+    notification. ``retention`` is the number of seconds to keep the record.
     """
 
     envelope: Envelope
@@ -66,7 +68,9 @@ class NewGeneration:
 class ReplayResult:
     """The ledger's ``answer`` to a replay: "ok", "sent", "in flight" or "conflict".
 
-    If it is not "ok", ``generation`` and ``state`` say what the ledger found.
+    "sent" means that the id has been sent, "in flight" that an attempt or another replay is under
+    way, and "conflict" that the id belongs to other content. In these cases nothing has changed,
+    and ``generation`` and ``state`` say what the ledger found.
     """
 
     answer: str
@@ -194,7 +198,8 @@ class CorrectionSteps(LedgerBase):
             return False
         entry = history = ""
         # Build the item's new record and history for the archive, unless ``_max_backlog`` is 0,
-        # which means that results are not archived.
+        # which means that results are not archived. An item is a run (one workflow sent to one
+        # person), so its record has the channel ``PERSON``, and ``ROUTER`` in place of a provider.
         if self._max_backlog and (item := self.digests.member(digest.id, id)):
             entry = encode_entry(
                 id=id,
@@ -211,6 +216,7 @@ class CorrectionSteps(LedgerBase):
                 provider=ROUTER,
                 extras={"moved": True} if item.callback and item.moved else None,
             )
+            # The entry for the item's history. ``EVENT`` marks an entry that is no failed attempt.
             event = HistoryEntry(
                 generation=item.generation,
                 attempt=1,
@@ -228,7 +234,11 @@ class CorrectionSteps(LedgerBase):
         return True
 
     def forget_admission(self, id: str) -> None:
-        """Removes the HTTP API's note of a notification that will never reach a worker."""
+        """Removes the note by which the HTTP API remembers that it has accepted this id.
+
+        A worker's claim normally removes the note. This is for a notification that will never reach
+        a worker.
+        """
         partition = self.partitions.of(id)
         self.partitions.run(partition, scripts.DELETE_NOTE, admission_keys(partition.prefix, id))
 
@@ -257,8 +267,8 @@ class CorrectionSteps(LedgerBase):
     def erase(self, id: str) -> bool:
         """Removes personal data from a record, such as the providers' responses and message ids.
 
-        Returns False if there is no record. The copy of the message that ``second_tries`` keeps is
-        deleted too.
+        Returns False if there is no record. It also deletes the copy of the message that the module
+        ``second_tries`` keeps for a resend through another provider.
         """
         partition = self.partitions.of(id)
         erased: Command[int] = scripts.ERASE.command(record_and_note_keys(partition, id))

@@ -1,9 +1,10 @@
 """Reads the archive's counters and newest changes once, without ever blocking for long.
 
 When a worker or the scheduler starts, it compares Redis with the archive (the SQL database) to
-notice whether Redis has lost data; see ``loss_check``. These processes must also work while the
-archive is down, and should not have to load SQLAlchemy. So the probe reads in a background thread
-with a timeout, uses ``sqlite3`` directly for SQLite, and can query PostgreSQL from a child process.
+notice whether Redis has lost data; see the module ``loss_check``. These processes must also work
+while the archive is down, and should not have to load SQLAlchemy. So the probe reads in a
+background thread with a timeout, uses ``sqlite3`` directly for SQLite, and can query PostgreSQL
+from a child process.
 """
 
 import json
@@ -32,8 +33,9 @@ _CHILD_TIMEOUT: Final = 30.0
 _CHILD: Final = f"from {__name__} import print_progress; print_progress()"
 _META: Final = "SELECT name, value FROM meta"
 # Selects the newest changes to people, preferences and so on. The archiver copies them from a log
-# in Redis, a page at a time, and Redis then notes that they are archived. Reading one more than a
-# page therefore finds a change that Redis must have noted, unless it has lost data.
+# in Redis, a page at a time, and Redis then notes that they are archived. So at most one page is
+# archived but not yet noted, and one more row than a page includes a change that Redis must have
+# noted, unless Redis has lost data.
 _NEWEST: Final = (
     f"SELECT seq, subject, entry FROM consent_changes ORDER BY seq DESC LIMIT {PAGE + 1}"
 )
@@ -63,8 +65,8 @@ _MISSING: Final = ArchiveProgress(problem="there is no archive at archive.url", 
 class ArchiveProbe:
     """Reads the archive once, in a thread, because a dead disk or server could hang the caller.
 
-    The constructor waits a few seconds for ``result``. An answer that comes later still replaces
-    it.
+    The constructor waits a few seconds for the answer. Without one, ``result`` reports a timeout,
+    until a late answer replaces that report.
 
     With ``in_child``, PostgreSQL is queried by a child process, which keeps its libraries out of
     this process's memory. On a busy host the child is slow to start, so ``meanwhile`` is called
@@ -117,6 +119,7 @@ class ArchiveProbe:
         with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as child:
             try:
                 assert child.stdout is not None
+                # The child prints one line once it has loaded its libraries.
                 child.stdout.readline()
                 self._connecting.set()
                 output, _ = child.communicate(self.url.encode(), _CHILD_TIMEOUT)

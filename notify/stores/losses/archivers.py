@@ -8,8 +8,8 @@ archive is the active one.
 
 An archive has an *identity*, a random number that its backups and copies share, and a *location*, a
 hash that stands for its file or database. An archiver at the same location is never a rival,
-whatever identity its note has. So after an archive was replaced, nobody waits for the stale note of
-an archiver that was killed before.
+whatever identity its note has. Otherwise, if an archiver was killed and its database then replaced,
+the next archiver would wait for the old one's note to expire.
 """
 
 import json
@@ -27,6 +27,7 @@ RENEW_EVERY: Final = 2.0
 LIVE_FOR: Final = 10.0
 
 # Returns Redis's time, all notes, and the identity and location of the active archive.
+# KEYS, in both scripts: the hash of notes, and the hash that names the active archive.
 _READ: Final = Script("""
 return {redis.call('TIME')[1], redis.call('HGETALL', KEYS[1]),
   redis.call('HMGET', KEYS[2], 'archive', 'location')}
@@ -74,7 +75,9 @@ class ArchiverNote:
     identity: int
     location: str
     address: str = ""
-    """A substitute for the location that needs no connection; see ``sharing.archive_address``."""
+    """A hash like ``location``, which can be computed without connecting to the database. Processes
+    that only know the archive's URL compare with it; see ``sharing.archive_address``.
+    """
     waits: bool = False
     """Whether the archiver is on standby, and not working."""
     renewal: str = ""
@@ -92,7 +95,9 @@ class ArchiverRoll:
     location: str | None
     notes: Sequence[ArchiverNote]
     has_silent: bool = False
-    """Whether an archiver at that location has let its note expire without stopping cleanly."""
+    """Whether an archiver at ``location`` has left an expired note. A clean stop removes the note,
+    so that archiver has crashed or cannot reach Redis.
+    """
     silent: Collection[str] = ()
     """The names of such archivers, at any location."""
 
@@ -103,8 +108,8 @@ class ArchiverRoll:
     def rivals(self, identity: int, location: str) -> list[ArchiverNote]:
         """Returns the working archivers at other locations that the given archive must yield to.
 
-        If the given archive is the active one, it yields only to archivers that use a copy of it,
-        with the same identity.
+        If the given archive is the active one (``is_named``), it yields only to archivers that use
+        a copy of it, with the same identity.
         """
         is_named = identity == self.identity
         return [
@@ -125,7 +130,8 @@ class ArchiverRoll:
 
         ``meta`` are the rows of the archive's table of that name.
         """
-        # This row has the identity of the archive to which this one has yielded.
+        # The row ``WAITED_FOR`` is written when an archiver finds a rival, and has the identity of
+        # the rival's archive.
         if not (other := meta.get(WAITED_FOR)):
             return False
         is_named = identity_of(meta) == self.identity

@@ -34,11 +34,14 @@ def notice_loss(
     Sending does not depend on the archive, so an archive that cannot be read is only logged. Raises
     ``LedgerUnavailable``.
 
-    ``probe`` has read the archive's counters (``meta``) and its newest changes to people and
-    similar data. ``redis`` reads the changes that Redis has yet to hand to the archive, and the
-    identity of the archive that Redis belongs to (``page.archive``). ``ledger.restore`` remembers
-    the highest values that this process knows, and its ``check`` makes notifications wait if Redis
-    has lower ones. ``archivers`` says which archives the running archiver processes use.
+    ``probe`` has read the archive's counters (``meta``), and the newest rows of its copy of the
+    *change log*, the history of people, preferences and so on. ``redis`` reads the changes that
+    Redis has yet to hand to the archive (``page.changes``), and the identity of the archive that
+    Redis belongs to (``page.archive``). ``archivers`` says which archives the running archiver
+    processes use.
+
+    ``ledger.restore`` watches for losses. It remembers the highest values that Redis's counters are
+    known to have reached, and its ``check`` makes notifications wait if Redis has lower ones.
     """
     # Redis is read after the archive. Otherwise changes that were archived between the two reads
     # would look like a loss.
@@ -51,11 +54,13 @@ def notice_loss(
             log.info("no archive has been created yet", extra=event())
         else:
             log.warning(_NOT_COMPARED, extra=event(problem=problem))
-        # Redis alone can still show that it is from a backup, or that a wait has begun.
+        # Even without the archive, Redis can show that it was restored from a backup, or that
+        # another process has noticed a loss.
         ledger.restore.check()
         return
-    # A change that is still in Redis's log may be archived already, although Redis's position (the
-    # number of the last archived change that it has) does not include it yet. Ignore those.
+    # Redis counts the changes that were archived, and should have reached the number of the
+    # archive's newest one. But a change that is still in Redis's log may be archived and not yet
+    # counted, so it is ignored. ``remember`` also takes the flag ``waiting``, which stays as it is.
     pending = {(each.subject, each.entry) for each in page.changes}
     counted = (seq for seq, subject, entry in found.changes if (subject, entry) not in pending)
     ledger.restore.remember(max(counted, default=0), ledger.restore.waiting)
@@ -69,8 +74,9 @@ def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | N
     last used with. Returns whether there is a hold. Raises ``LedgerUnavailable``.
     """
     watch = ledger.restore
-    # ``COUNTER`` is a value that a counter in Redis is known to have reached for good. ``check``
-    # begins a hold if Redis has less. The shards of a cluster have counters of their own.
+    # The archive's row ``COUNTER`` has a value that Redis's own counter has durably reached. If
+    # that counter is lower now, Redis has lost data, and ``check`` begins a hold. The shards of a
+    # cluster have counters of their own.
     watch.remember_durable(meta.get(COUNTER, 0))
     if is_another_archive(noted, meta) or (
         ledger.partitions.cluster and ledger.counters.behind(meta)

@@ -6,7 +6,7 @@ process that declares it again saves the time here. Monitoring reports the loss,
 
     PREFIX:queues:declared    the names of the queues that this installation has ever declared
     PREFIX:queues:recreated   when each of them was found missing, until ``notify recover`` has run
-    PREFIX:queues:identities  when each of them was created; see ``queue_identities``
+    PREFIX:queues:identities  when each of them was created; see the module ``queue_identities``
 
 Times are by Redis's clock, like the times that Redis stores for each notification.
 """
@@ -58,8 +58,9 @@ class QueueLosses:
     any_moved: bool = False
     """Whether notifications of normal priority may have been moved to the bulk queues.
 
-    A notification's record does not say which queue it was in, so a loss of either the normal or
-    the bulk queue then counts.
+    Notify moves one sender's burst there, so that it delays nobody else. A notification's record
+    does not say which queue it was in, so a normal one then counts as lost if either of the two
+    queues has lost its messages.
     """
     only: Collection[str] = ()
 

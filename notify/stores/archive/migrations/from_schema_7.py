@@ -1,7 +1,8 @@
 """Converts an archive of release 0.1 so that the ordinary migrations can upgrade it.
 
-Release 0.1 ended with its schema 7, and 0.2 began to number schemas from 1 again. ``migrate`` calls
-this module when it finds schema 7, and gets schema 1 of today's numbering.
+Release 0.1 ended with its schema 7, and 0.2 began to number schemas from 1 again. The function
+``migrations.migrate`` calls this module when it finds schema 7, and gets schema 1 of today's
+numbering.
 
 The tables of dead letters, labels, reveals and erasures are the same in both. ``schedules``,
 ``occurrences``, ``replays`` and the tables ``care_*`` have no successor, and are kept: see
@@ -84,8 +85,9 @@ def _convert_replays(connection: sa.Connection) -> None:
     """Merges each replay (a resending of dead letters) from ``replay_runs`` into its batch."""
     for run in connection.execute(sa.text("SELECT * FROM replay_runs")).all():
         # ``wanted`` selects the letters, ``edits`` are changes to them, and ``terms`` are the
-        # replay's options. Add two options, switched off, and move two others to where they are
-        # read.
+        # replay's options. Add the options ``breaker_closed`` and ``cancelled``, which 0.1 lacked,
+        # switched off. Move ``provider`` and ``expires_in`` into the options' own key ``edits``,
+        # where today's code reads them.
         terms = json.loads(run.terms) | {"breaker_closed": False, "cancelled": False}
         terms["edits"] = {name: terms.pop(name) for name in ("provider", "expires_in")}
         replay = {"wanted": json.loads(run.wanted), "edits": json.loads(run.edits), "terms": terms}

@@ -1,14 +1,21 @@
 """Builds the queries that list notification records newest first, without scanning the table.
 
-``search`` calls this for filters such as a state, a template or a label. Each index for lists is
-sorted by one such value, then by state, channel and time. A list reads the newest entries of each
-pair of state and channel and merges them, so a rare combination is found as quickly as a common
-one.
+The module ``search`` calls this one for filters such as a state, a template or a label. Each index
+for lists is sorted by one such value, then by state, channel and time. A list reads the newest
+entries of each pair of state and channel and merges them, so a rare combination is found as quickly
+as a common one.
 
 With several filters, one index is read and the other filters are checked row by row. If two values
 are both common but never occur together, that would read the whole index. So a search can be
 *bounded*: it stops after a fixed number of entries, at a position called the *horizon*, from which
 the next page continues.
+
+The queries use these columns of a record:
+
+    seq           its row number
+    latest        true for the newest record of an id; a notification that was sent again has more
+    application   the start of its id, up to the colon; ``_INTERNAL`` has those of Notify's own ids
+    result        for a run (one workflow sent to one person), whether it has reached the person
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -141,16 +148,20 @@ def select_positions(
     """
     ranges, horizons = [], []
     for each in _ranges(connection, listing):
+        # Only a range in which rows may be read and then rejected needs a horizon.
         if len(each.criteria) > 1 or (bounded and each.may_skip_callbacks):
             each, horizon = _by_sparsest_index(connection, each, listing)
             horizons += [horizon] if horizon and bounded else []
         ranges.append(each)
+    # All ranges stop at the newest horizon, so that the merged list has no gaps. ``after`` is
+    # exclusive, so subtract 1 to include the horizon itself.
     if horizon := max(horizons, default=None):
         listing = replace(listing, after=(horizon[0], horizon[1] - 1))
     return [each.matches(listing).limit(limit) for each in ranges], horizon
 
 
 def _ranges(connection: Connection, listing: Listing) -> Iterator[_Range]:
+    """Splits a list into the index ranges whose merged entries make it up."""
     providers = None
     for state, channel in _occupied(connection, listing):
         hide = listing.hide_internal

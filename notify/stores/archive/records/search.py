@@ -3,8 +3,8 @@
 The API, the console and the command line all list notifications through ``RecordFilter``. There are
 three kinds of query. A *lookup* names an id, a recipient or a provider's message id, and uses the
 index on that value. A *list* has only broader filters, such as a state or a template, and is
-planned by ``listing``. With ``changed_after``, records come in the order in which they changed, so
-that a client can poll for news.
+planned by the module ``listing``. With ``changed_after``, records come in the order in which they
+changed, so that a client can poll for news.
 """
 
 import re
@@ -127,10 +127,12 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
         return _changes(connection, wanted)
     horizon = None
     if _is_lookup(wanted):
+        # Look up the filter itself, and each further recipient hash that it asks for.
         keys = dict.fromkeys((*wanted.with_runs_of, *wanted.with_addresses, *_twin_keys(wanted)))
         others = (replace(wanted, recipient=None, recipient_key=key) for key in keys)
         parts = [*map(_select_lookup, (wanted, *others))]
     else:
+        # ``horizon`` is the position at which a bounded search stops, if it does not reach the end.
         parts, horizon = select_positions(
             connection, _listing(wanted), limit=wanted.limit + 1, bounded=wanted.bounded
         )
@@ -227,6 +229,7 @@ def _label_keys(wanted: RecordFilter) -> list[int]:
 def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
     """Returns the records that have changed since the filter's cursor, in that order."""
     columns, after = NOTIFICATIONS.c, wanted.cursor or wanted.changed_after or "0"
+    # Each change to a record takes the next number from this counter, as its column ``change``.
     last = connection.execute(select(META.c.value).where(CHANGES)).scalar_one()
     # A cursor above the counter comes from another archive, or from before a backup was restored.
     if not _CHANGE_CURSOR.fullmatch(after) or int(after) > last:
@@ -263,7 +266,8 @@ def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
     if wanted.states:
         found.append(columns.state.in_(wanted.states))
     if wanted.result:
-        found.append((columns.result + "").in_(wanted.results))  # the + hides its index
+        # Appending "" to a column keeps the query planner from using the column's index.
+        found.append((columns.result + "").in_(wanted.results))
     if wanted.clicked is not None:
         found.append(was_clicked(wanted.clicked, by_index=False))
     if wanted.application is not None:
@@ -274,6 +278,8 @@ def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
         channel = wanted.channel or channel_of(wanted.recipient)
         found.append(columns.recipient_key == hash_recipient(channel, wanted.recipient))
     if wanted.id or wanted.recipient or wanted.recipient_key:
+        # List each id once, with its latest generation. A search by recipient alone also finds an
+        # older generation, if no later one went to the same recipient.
         other = NOTIFICATIONS.alias().c
         later = select(func.count()).where(
             other.id == columns.id, other.generation > columns.generation

@@ -6,7 +6,7 @@ that copy as generation 2 (the second send under the same id). If a later receip
 try pointless, the archiver cancels it. If no second try follows, the archiver updates the record,
 so that the first result becomes final.
 
-``core.lifecycle.second_tries`` has the rules. Every step is safe to repeat.
+The module ``core.lifecycle.second_tries`` has the rules. Every step is safe to repeat.
 """
 
 import logging
@@ -67,7 +67,8 @@ class SecondTryRelay:
         """
         first, id = generations[0], record.id
         if is_second_try(record, first):
-            # The receipt is for the second try, which counts if it arrived and the first did not.
+            # The receipt is for the second try. The metrics count that try as delivered only if it
+            # arrived and the first did not.
             if record.state is State.DELIVERED and first.state is State.UNDELIVERED:
                 self._count(first, "delivered")
         elif record.generation != FIRST or first.second_try_until is None:
@@ -78,7 +79,8 @@ class SecondTryRelay:
             self._stop(first)
         elif awaits_second_try(generations[-1]) and (second := self._ledger.second_tries.get(id)):
             # The first try is undelivered, and its copy still exists, so publish the copy.
-            # The time spent with the first provider must not use up the time allowed for retries.
+            # The time spent with the first provider must not use up the time allowed for retries,
+            # so it is declared as ``deferred``, which extends that allowance.
             now = site_now()
             waited = max(0, int((now - second.first_queued).total_seconds()))
             self._publisher.publish(*encode_for_queue(second.evolve(deferred=waited), now=now))
@@ -89,6 +91,8 @@ class SecondTryRelay:
         """Stops a second try that is queued, or that waits for a retry."""
         id = first.id
         self._ledger.second_tries.drop(id)
+        # The ledger is Redis's state of each id. If a worker has already taken up the second try,
+        # cancel the id, which covers everything that was accepted under it until now.
         entry = self._ledger.record(id)
         if entry and is_second_try(entry, first) and entry.state in (State.SENDING, State.WAITING):
             cancellation = Cancellation(

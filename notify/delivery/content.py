@@ -74,6 +74,8 @@ class ContentKeeper:
         self._lock = threading.Lock()
         self._waiting: deque[_Waiting] = deque()
         self._size = 0
+        # ``_has_work`` is set while copies wait, and ``_is_due`` when they should be published
+        # without waiting ``_LINGER`` seconds for more.
         self._has_work, self._is_due, self._closed = (threading.Event() for _ in range(3))
         # The thread is deliberately not one of the worker's supervised jobs, because the worker is
         # restarted if one of those hangs.

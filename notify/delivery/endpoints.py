@@ -50,14 +50,18 @@ class DeliveryPipeline(Pipeline):
     in Redis), in a round trip that also makes the ``_reads``. ``_bind`` completes the reservation
     for the send. Afterwards, ``_decide`` chooses a retry ("delay"), a final failure ("dead") or
     neither, and ``_record`` stores the outcome. ``parts`` are ``Pipeline``'s other arguments.
+
+    Two arguments are only passed on to ``Pipeline``. ``redelivered`` says that RabbitMQ has handed
+    the message out before, and ``on_trial`` that it was taken from a paused queue to test the
+    providers.
     """
 
     def __init__(self, name: str, settings: ChannelSettings, **parts: Any) -> None:
         super().__init__(name, settings, **parts)
         # Decrypts an endpoint's ``sealed`` URL and secrets.
         self._open = lru_cache(_REMEMBERED)(self.stores.settings.encryption.open)
-        # By an endpoint's placeholder URL, the name under which its requests are limited and
-        # paused.
+        # Maps an endpoint's placeholder URL to its *receiver*: the name under which its requests
+        # are limited and paused. That name is derived from the real URL; see ``_remember``.
         self._receivers: OrderedDict[str, str] = OrderedDict()
         self._provider = next(
             (each for each in settings.providers if isinstance(each, EndpointProvider)), None
@@ -66,6 +70,8 @@ class DeliveryPipeline(Pipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> Handled:
+        # Without an encryption key there is no provider for endpoints, so the delivery is given up
+        # and archived as a dead letter.
         if self._provider is None:
             return self.archive(envelope, Reason.INVALID, "encryption.key_file is not set")
         return super().deliver(envelope, redelivered=redelivered, on_trial=on_trial)
@@ -99,8 +105,8 @@ class DeliveryPipeline(Pipeline):
     ) -> Reservation | PermanentFailure | Postponed:
         """Reserves a provider, and tries again if that fails and the endpoint's URL has changed.
 
-        The cached URL may be out of date, and a pause of that former URL must neither delay nor end
-        the delivery.
+        The cached receiver may stem from a former URL, whose pause must neither delay nor end the
+        delivery. ``accounts`` (a tenant's own accounts at providers) is not used for endpoints.
         """
         delivery = envelope.notification
         known = self._receivers.get(delivery.recipient)
@@ -130,8 +136,9 @@ class DeliveryPipeline(Pipeline):
     ) -> Sequence[dict[str, Any]]:
         """Records the outcome, after storing a copy of any retry in Redis.
 
-        The copy lets a request for a resend bring the retry forward. It is stored first, so that it
-        exists whenever the delivery is shown as waiting.
+        RabbitMQ cannot release a delayed message early, so a request to resend the delivery at once
+        publishes this copy instead. The copy is stored first, so that it exists whenever the
+        delivery is shown as waiting.
         """
         if step and step.do == "delay":
             with suppress(LedgerUnavailable):
@@ -174,7 +181,12 @@ class DeliveryPipeline(Pipeline):
     def report_suppression(
         self, notification: Notification, suppression: Suppression | None
     ) -> None:
-        """Reports a disabled endpoint to the application's callback, or else to the operators."""
+        """Reports a disabled endpoint to the application's callback, or else to the operators.
+
+        An endpoint is disabled by a *suppression*, an entry in the list of blocked recipients. The
+        entry is ``unreported`` until its report has been published. A callback is a webhook that
+        informs the sending application.
+        """
         if not notification.callback:
             super().report_suppression(notification, suppression)
         elif suppression and suppression.unreported:

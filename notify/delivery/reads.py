@@ -3,7 +3,7 @@
 Just before sending, a worker claims (locks) the notification's id in Redis. It also needs current
 data, such as the person's preferences and their tenant (customer organization). ``ClaimReads``
 holds these reads as commands that have not been executed yet, so that they can share the claim's
-round trip. Their replies become the input of ``verdict.judge``.
+round trip. The module ``verdict`` then decides from their replies.
 """
 
 from collections.abc import Sequence
@@ -24,7 +24,8 @@ from notify.stores.redis.connection import Command
 class ClaimReads:
     """The Redis reads that accompany a claim.
 
-    Each reply fills the field of the same name in ``ClaimFacts``.
+    Each reply fills the field of the same name in ``verdict.ClaimFacts``, the input of the verdict
+    on whether to send.
     """
 
     person: Command[Person] | None = None

@@ -97,8 +97,8 @@ class Receivers:
 
     def return_permit(self, url: str, permit: ReceiverPermit) -> None:
         """Gives back a permit that was not used. Never raises."""
-        # Only a trial needs giving back: it is the single send that tests a paused receiver, and
-        # keeps all other sends out until it ends.
+        # Only the permit for a trial needs giving back. A trial is the single send that tests a
+        # paused receiver, and keeps all other sends out until it ends.
         if permit.trial:
             with suppress(LedgerUnavailable):
                 self._limits.leave_receiver(url)
@@ -115,7 +115,7 @@ class Receivers:
 
         ``seconds`` is how long the send took. The receiver has either answered, asked us to slow
         down ("busy"), or not responded ("silent"). Redis decides from these reports when to pause
-        it.
+        the receiver.
         """
         failure = outcome if isinstance(outcome, DeliveryFailure) else None
         # A failure without a status code had no response. It is ``at_provider`` if the other side

@@ -2,7 +2,7 @@
 
 Such a *finished email* is queued whole, once for each recipient, so the limits keep one submission
 from flooding RabbitMQ. The checks raise ``InvalidNotification``. The limits on the email's MIME
-structure are in ``core.fields.mime``.
+structure are in the module ``core.fields.mime``.
 """
 
 from collections.abc import Sequence
@@ -51,7 +51,9 @@ def check_envelope(size: int, recipients: Sequence[object]) -> None:
 def check_burst(count: int, key: ApiKey, *, per_token: int) -> None:
     """Refuses more recipients than an API key's rate limit could ever admit at once.
 
-    ``per_token`` is the number of recipients that one token of the limit pays for.
+    The rate limit is a token bucket, whose capacity is ``burst_of(key.rate)``. ``per_token`` is the
+    number of recipients that one token pays for. ``RECIPIENTS_PER_TOKEN`` recipients are always
+    allowed, as in an ordinary email.
     """
     if key.rate and count > (most := max(RECIPIENTS_PER_TOKEN, burst_of(key.rate) * per_token)):
         problem = f"must have at most {most} addresses, because the key's rate is {key.rate}"
@@ -94,6 +96,7 @@ def storable(message: str) -> str:
     if 6 * len(message) <= room or _stored_size(message) <= room:
         return message
     if len(message) <= room:
+        # Encode only the parts that take less room in base64 than as JSON text.
         message = mime.reencoded(message, lambda of: _stored_size(of) > _BASE64_GROWTH * len(of))
     if (size := _stored_size(message)) > MAX_MESSAGE_BYTES:
         raise too_large(f"needs {size} bytes in the queue, which takes at most {MAX_MESSAGE_BYTES}")

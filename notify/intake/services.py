@@ -1,6 +1,6 @@
 """The interface through which the code that accepts requests reaches settings and connections.
 
-The web server implements ``IntakeServices``, and passes it to ``keyed_requests``,
+The web server implements ``IntakeServices``, and passes it to the modules ``keyed_requests``,
 ``finished_accepting`` and ``publishing``. It is a protocol because this package must not import the
 web server or the client, both of which import this package.
 """
@@ -30,7 +30,8 @@ class _Confirm(Protocol):
 class _MovingClient(Protocol):
     """The part of ``client.ServerClient`` that publishes notifications to RabbitMQ.
 
-    Notifications whose ids are in ``moved`` go to the slower bulk queues; see ``fairness``.
+    Notifications whose ids are in ``moved`` go to the slower bulk queues. The module ``fairness``
+    chooses them, so that one sender's burst does not delay other senders.
     """
 
     def send(self, notification: Notification, *, moved: Container[str]) -> str: ...
@@ -42,7 +43,8 @@ class _MovingClient(Protocol):
 class IntakeServices(Protocol):
     """The settings and connections that all requests to a process share.
 
-    Reloading the configuration replaces some of them.
+    Reloading the configuration replaces some of them. ``schedules`` stores notifications that are
+    to be sent later, and ``client`` publishes the others.
     """
 
     @property

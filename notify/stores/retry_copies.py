@@ -49,7 +49,8 @@ class RetryCopy(NamedTuple):
 class RetryCopies:
     """The copies of each endpoint's retries. Thread-safe. Methods raise ``LedgerUnavailable``.
 
-    ``address`` is the placeholder URL that names the endpoint; see ``core.placeholders``.
+    ``address`` is the placeholder URL that names the endpoint; see the module
+    ``core.placeholders``.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
@@ -94,5 +95,6 @@ class RetryCopies:
 
 def _read(stored: str) -> RetryCopy:
     headers, _, body = stored.encode().partition(b"\n")
+    # The body has Celery's format: a list of the arguments, the keyword arguments and options.
     _, keywords, _ = read_json(body)
     return RetryCopy(decode(json.loads(headers), keywords["notification"]), body, stored)

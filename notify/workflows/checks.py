@@ -30,6 +30,7 @@ from notify.templates import Templates
 from notify.templates.folder import WORKFLOW
 from notify.templates.workflow import DigestRule, Workflow
 
+# To find a workflow's longest duration, start times are sampled from this arbitrary Monday on.
 _MONDAY: Final = datetime(2024, 1, 1, tzinfo=UTC)
 _START_EVERY: Final = timedelta(minutes=15)
 # Added to the longest duration found, to cover the start times between the sampled ones, and a
@@ -114,6 +115,7 @@ def workflow_problems(workflow: Workflow, settings: Settings) -> Iterator[str]:
     category = settings.categories.get(workflow.category)
     if category is None:
         yield from _unknown_category(workflow, settings)
+    # People can opt out of any category that is not ``required``, so its emails need a link.
     elif "email" in workflow.channels and not category.required and not settings.links.url:
         yield (
             f"category: emails of {workflow.category} must offer to unsubscribe, which needs"
@@ -144,6 +146,8 @@ def _unknown_category(workflow: Workflow, settings: Settings) -> Iterator[str]:
 def _channel_problems(
     workflow: Workflow, settings: Settings, optional: Collection[str] = ()
 ) -> Iterator[str]:
+    # ``optional`` are channels that are not enabled yet, but have a prepared file. A channel's
+    # ``send.retention`` is how long Redis remembers the outcome of a message.
     for channel in workflow.channels:
         if channel not in settings.channels and channel not in optional:
             yield f"{channel} is not configured; add channels/{channel}.toml"

@@ -7,6 +7,15 @@ pass over the run.
 
 A step's condition is evaluated only when ``routing.route`` asks for it. The results, called
 answers, are stored in Redis with the next step that the run takes, and are final from then on.
+
+The functions use these attributes of the ``Evaluation``:
+
+- ``state``: the run's progress in Redis. ``state.steps`` are the steps taken, and ``state.digest``
+  is the key of the chosen digest rule, ``NO_DIGEST``, or None before the choice.
+- ``answers`` and ``condition_errors``: what the steps' conditions have given in this pass
+- ``may_use``: whether the request's ``channels`` allow any of the given channels
+- ``digest``: set only if the run is itself a digest, which sends the combined message
+- ``record``: adds an event to the run's history
 """
 
 from collections.abc import Iterator
@@ -26,7 +35,10 @@ _NOT_LISTED: Final = Reach((), Cause.CHANNELS, "not among the run's channels")
 
 
 def exclusions(evaluation: Evaluation) -> dict[str, Reach]:
-    """Returns the channels that the run's ``channels`` or a false condition rule out, and why."""
+    """Returns the channels that the run's ``channels`` or a false condition rule out, and why.
+
+    Each value is a ``Reach`` that has no addresses, but the obstacle and its explanation.
+    """
     workflow = evaluation.workflow
     found = {each: _NOT_LISTED for each in workflow.channels if not evaluation.may_use([each])}
     for step in workflow.steps:
@@ -39,7 +51,8 @@ def exclusions(evaluation: Evaluation) -> dict[str, Reach]:
 def undecided_steps(evaluation: Evaluation) -> list[int]:
     """Returns the indexes of the steps whose conditions have yet to be evaluated.
 
-    A step whose channels the run may not use is left out, unless it waits for a read.
+    A step whose channels the run may not use is left out, unless it waits for the person to read
+    the run's item in their in-app inbox, which needs none of the step's channels.
     """
     return [
         number
@@ -96,9 +109,12 @@ def choose_digest(
 
     The first choice is stored, so that a repeated evaluation cannot both digest and send the run.
     The choice is made again only if an edit removes the chosen digest before the run has joined it.
+    ``keep`` is the number of seconds for which Redis keeps the choice.
     """
     if evaluation.state.digest is None:
         key = _digest_key(matching_digest(evaluation, renderer))
+        # ``fix`` never replaces a stored choice, and returns the progress that Redis has. ``claim``
+        # identifies this pass, so that a pass that was overtaken stores nothing.
         evaluation.state = runs.fix(
             evaluation.run.id, evaluation.state, digest=key, keep=keep, claim=evaluation.claim
         )
@@ -124,8 +140,8 @@ def lacks_tested_variables(evaluation: Evaluation, fitting: Template) -> bool:
     """Whether conditions in the template's newest version test a variable that the run may lack.
 
     ``fitting`` is the version of the template that accepts the run's variables. A variable counts
-    as missing if that version lacks it, or gives it another type. For a digest, every variable in a
-    step's condition counts as missing.
+    as missing if that version lacks it, or gives it another type. A digest's conditions get no
+    variables, so for a digest every variable in a step's condition counts as missing.
     """
     newest = evaluation.template
     if evaluation.digest:

@@ -45,10 +45,12 @@ def reach_on(
     if not choice.enabled:
         # ``choice.at`` is when the person made the choice, and None if they made none. A removed
         # category is sent only to people who have switched it on, so for anybody without a choice
-        # it is an error. The last argument is the cause to report if the workflow fails for it.
+        # it is an error. ``UNKNOWN_CATEGORY`` is the cause to report if this error makes the whole
+        # workflow fail.
         if category is None and choice.at is None:
             return Reach((), Cause.INVALID, unknown_category_text(name), Cause.UNKNOWN_CATEGORY)
-        # ``SWITCHED_OFF`` says that the person has no address for this channel either.
+        # Both causes mean an opt-out. ``SWITCHED_OFF`` adds that the person has no address for this
+        # channel anyway.
         obstacle = Cause.OPTED_OUT if recipients else Cause.SWITCHED_OFF
         return Reach((), obstacle, opted_out_text(name, choice.at, choice.tenant))
     # An empty ``Reach`` means "no address".

@@ -42,7 +42,7 @@ class Renderer:
     ``workflows`` loads the versions of templates. An ``Evaluation`` is the router's state during
     one pass over a run. Its ``template`` is the newest version, and ``accepted`` are the versions
     that the run was validated against. Its ``items`` are the variables of each of a digest's items,
-    or else only the run's.
+    or else only the run's. Its ``digest`` is set only if the run is a digest.
     """
 
     def __init__(self, workflows: Workflows, settings: Settings) -> None:
@@ -77,7 +77,8 @@ class Renderer:
         holds = partial(
             template.conditions.holds, condition, person=evaluation.person, tenant=evaluation.tenant
         )
-        # A digest's conditions get no variables, and others need none if they name none.
+        # A digest's conditions are evaluated without variables. So are those of a template whose
+        # conditions mention no variable.
         if evaluation.digest or not template.conditions.variables:
             return holds({})
         # Otherwise check the variables with a version that accepts them, and pass on those that the

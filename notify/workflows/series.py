@@ -5,6 +5,14 @@ steps and their times, and each step is sent as a *run* (one workflow sent to on
 delay, such as quiet hours or an outage, several steps can become due at once, and parallel workers
 could send them in any order. Before a run sends its first messages, the router, which executes
 runs, therefore asks here whether it must wait for an earlier step.
+
+The module reads these values from elsewhere:
+
+- ``Evaluation``: the router's data for one pass over a run, such as its person and its history
+- ``stores.ledger``: the state in Redis of each notification that a worker has taken
+- ``stores.runs``: the messages that a run under way has chosen, for each step of its workflow and
+  for its ``always`` channels
+- ``PERSON``: the special channel on which runs are queued, and whose settings apply to them
 """
 
 from collections.abc import Sequence
@@ -43,13 +51,17 @@ def until_its_turn(evaluation: Evaluation, stores: Stores, *, for_always: bool) 
     labels = InternalLabels(run.labels)
     if labels.sequence is None or run.is_urgent:
         return None
+    # Work out how long the run can afford to wait: until shortly before it expires, or before its
+    # time for retries, which counts from ``retrying_since``, is used up.
     horizon = stores.settings.channel(PERSON).policy(run.priority).give_up_after
     given_up = evaluation.envelope.retrying_since + timedelta(seconds=horizon)
     latest = min(given_up, run.expires_at or given_up) - _LAST_CHANCE
     if now >= latest or (plan := stores.sequences.get(labels.sequence)) is None:
         return None
     # A step to a topic is a broadcast, with a run for each subscriber whose ``origin`` is the
-    # step's id. The earlier steps come latest first, and the latest that sends anything decides.
+    # step's id. The earlier steps come latest first. One that has begun lets this run go, and one
+    # that is still to come makes it wait. One that sends nothing (None) or was stopped is passed
+    # over.
     for step in plan.steps_ahead_of(labels.origin or run.id):
         has_begun = _has_begun(plan, step, evaluation, stores, for_always=for_always)
         if has_begun:
@@ -73,12 +85,13 @@ def _has_begun(
     *,
     for_always: bool,
 ) -> bool | None:
-    """Whether a step's first messages were attempted. None if it is not going to send any."""
+    """Whether a step's first messages were attempted, or None if it will not send any."""
     ledger, id = stores.ledger, plan.step_id(step)
-    # ``own`` is the id of the step's run for this person. The ledger is Redis's state of each id.
+    # ``own`` is the id of the step's run for this person.
     own = run_id(id, evaluation.person.key) if step.topic else id
     # A queued id has a note in Redis, which a worker replaces with a ledger entry when it takes the
-    # notification. Read the note first, or both could be missed.
+    # notification. Read the note first: in the opposite order, a worker could act between the two
+    # reads, and neither would be found.
     is_noted, records = ledger.has_note(id), ledger.records({id, own})
     # If no worker has taken the run, it is still to come only if the step is queued, or is a
     # broadcast that has not finished.
@@ -103,6 +116,8 @@ def _is_stopped(
     if step.expires_at and step.expires_at <= evaluation.now:
         return True
     id = plan.step_id(step)
+    # Read the cancellations that name the step, for example by its id or its workflow (the
+    # ``selectors``). Whether one covers the step depends on when the step was stored and queued.
     found = stores.ledger.cancellations(*selectors(id, step.workflow, {})).values()
     accepted = AcceptedAs.of_send_at(id, plan.started_at, queued=step.at)
     return any(each.covers_accepted(accepted) for each in found)

@@ -7,8 +7,9 @@ the channel ``webhook``, with a placeholder as their recipient:
     https://endpoint.notify.invalid/TENANT            an event, which a worker fans out
     https://endpoint.notify.invalid/TENANT/ENDPOINT   its delivery to one endpoint
 
-So no real URL and no secret is ever queued or archived. Pausing, counting failures and disabling
-also apply to one endpoint only, even if another endpoint has the same URL.
+Because of the placeholders, no real URL and no secret is ever queued or archived. Pausing, counting
+failures and disabling go by the placeholder too, so they apply to one endpoint only, even if
+another endpoint has the same URL.
 """
 
 import re
@@ -31,6 +32,7 @@ from notify.core.text.exact_json import readable_json
 from notify.errors import InvalidNotification
 
 ENDPOINTS_PROVIDER: Final = "endpoints"
+# An endpoint's *profile* is the format of its requests: signed JSON, or a chat service's message.
 SIGNED: Final = "standard-webhooks"
 CHAT_PROFILES: Final = ("discord", "google-chat", "mattermost", "slack", "teams")
 SUCCESS_REDIRECTS: Final = (302, 303)
@@ -165,6 +167,8 @@ def delivery_of(event: Notification, endpoint: str) -> Notification:
         data={"type": content["type"], "timestamp": at, "data": content["data"]},
         labels={**event.labels, ENDPOINT_LABEL: endpoint},
     )
+    # Workers recognize a duplicate by its id and its request hash. Both are derived from the event,
+    # so an event that is fanned out twice is still delivered only once.
     return delivery.for_request(child_request_hash(event.content_hash, id))
 
 

@@ -49,6 +49,7 @@ _RESERVATIONS: Final = frozenset(
 _QUESTION_MARKS: Final = "?¿？؟⁇⁈⁉‽"
 _FROWN: Final = re.compile(r":'?-?\(")
 _APPROVING: Final = "👍👌✅✔☑🙏🙂😊☺😀😃❤♥"
+# Words that may accompany a stop word, as in "Stop texting me".
 _COMPLEMENTS: Final = (
     *("ME", "NOW", "TEXTING", "MESSAGING", "CONTACTING", "SENDING", "THIS NUMBER"),
     *("TEXTS", "MESSAGES", "THESE TEXTS", "THESE MESSAGES"),
@@ -105,7 +106,8 @@ def is_answer(text: str, words: Collection[str]) -> bool:
     if any(map(_casts_doubt, text)) or _FROWN.search(text):
         return False
     forms = [keyword_form(text)]
-    # The text after a dash may qualify the answer, so it is ignored only if it is a name.
+    # Also try the reply without its signature. One that begins with "sent from" is always dropped.
+    # The text after a dash may qualify the answer, so it is dropped only if it is a name.
     if (start := _SIGNATURE.search(text)) and (
         start[0][0].isalpha() or _is_name(text[start.end() :])
     ):

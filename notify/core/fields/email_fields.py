@@ -30,6 +30,7 @@ _LIST_ITEM: Final = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\\"|[^,;])+', re.DOTALL)
 _NEEDS_QUOTES: Final = re.compile(r'[()<>\[\]:;@\\,"]')
 THREAD_HEADERS: Final = ("in-reply-to", "references")
 """The headers that hold message ids. They are folded only between two ids."""
+# The headers that applications copy from an email that they answer; see ``_repair_copied``.
 _COPIED_HEADERS: Final = (*THREAD_HEADERS, "thread-index", "thread-topic")
 # The standard headers that a caller may set. They only tell a mail client how to file or show the
 # email.

@@ -55,6 +55,9 @@ def shortened(text: str, length: int) -> str:
     if length >= len(text):
         return text
     kept = text[:length]
+    # If the cut splits a word, move it back: to the start of a link in that word, or else to the
+    # start of the word. In a very long word, as in a script without spaces, move it only to the
+    # start of the ASCII characters that end there (``tail``), which may be a code.
     if kept and not kept[-1].isspace() and not text[length].isspace():
         word = kept.rsplit(maxsplit=1)[-1]
         start = len(kept) - len(word)
@@ -66,6 +69,7 @@ def shortened(text: str, length: int) -> str:
             length = start
         elif tail and len(tail[0]) < _LONGEST_WORD:
             length -= len(tail[0])
+    # Keep a character together with its accents, and a joined emoji in one piece.
     while length and (_continues(text[length]) or text[length - 1] == _JOINER):
         length -= 1
     kept = text[:length].rstrip()

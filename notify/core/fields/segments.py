@@ -80,7 +80,8 @@ def count(text: str) -> Segments:
         segments = start = 0
         while start < len(text):
             end = start + joined
-            # No character has more than two units, so this never takes away too many.
+            # Shorten the segment until it fits. No character has more than two units, so dropping
+            # one character for every two excess units never drops too many.
             while (left := joined - units_of(text[start:end])) < 0:
                 end = min(end, len(text)) + left // 2
             segments, start = segments + 1, end
@@ -185,6 +186,7 @@ def prepare_text(text: str, *, transliterate: bool) -> PreparedText:
 def _composed(text: str) -> PreparedText:
     """The text in NFC if that form is cheaper to send, or else unchanged."""
     parts = _LOOKALIKES.split(text)
+    # The odd parts are the ideographs that must stay as they are.
     parts[::2] = [normalized("NFC", each) for each in parts[::2]]
     given = PreparedText(text=text, segments=count(text))
     joined = "".join(parts)

@@ -9,6 +9,13 @@ A notification's field ``callback`` names the configured receiver of these webho
 out of order, so a change of state has a number, ``sequence``, by which the receiver finds the
 latest. That field is unrelated to sequences, the series of timed notifications whose endings are
 also reported here. A run is one workflow sent to one person.
+
+Two conventions recur below:
+
+- An event that is no change of state has the ``sequence`` 0.
+- A repeated id with different content is normally refused as a conflict. ``for_request`` gives a
+  webhook a *request hash*, and webhooks with the same id and request hash count as duplicates
+  whatever their content.
 """
 
 import hashlib
@@ -40,11 +47,15 @@ RESULT_EVENTS: Final = (Result.REACHED, Result.MISSED)
 RECEIVED: Final = "received"
 """The ``state`` of the event that carries a reply."""
 ACKNOWLEDGED: Final = "acknowledged"
-"""The ``state`` of the event that reports a sequence's acknowledgement."""
+"""The ``state`` of the event which reports that somebody has confirmed a sequence, and so ended it
+early.
+"""
 DECLINED: Final = "declined"
 SEQUENCE_EVENTS: Final = (ACKNOWLEDGED, DECLINED)
 # The order in which states can follow each other within one generation, which is one send of an id.
-# A rank is the last digit of a callback's ``sequence``.
+# A rank is the last digit of a callback's ``sequence``. ``UNKNOWN`` means that an attempt got no
+# response, ``SKIPPED`` that the notification was left unsent on purpose, and ``ROUTED`` that it has
+# created other notifications instead of being sent itself, as a run does.
 _RANKS: Final = {
     State.FAILED: 1,
     State.CANCELLED: 2,
@@ -88,8 +99,10 @@ def callback_for(record: NotificationRecord) -> Notification:
     # as WhatsApp, where a delivery outranks a failure.
     rank = _RANKS[record.ranked_as]
     if record.state is State.FAILED and lost_send_time(record.attempts):
-        # A scheduled notification that was lost can be requested again in the same generation, and
-        # may fail again. So the report of the loss gets an id of its own, and the lowest rank.
+        # A scheduled notification that Redis has lost is reported as failed. It can be requested
+        # again in the same generation, and may then fail again. The second report must neither be
+        # dropped as a duplicate nor look outdated, so the report of the loss gets an id of its own,
+        # and the lowest rank.
         event, rank = f"{event} {record.changed_at.timestamp()}", 0
     data = {
         "id": record.id,
@@ -181,9 +194,8 @@ def endpoint_disabled_callback(delivery: Notification, reason: str, at: datetime
         "endpoint": endpoint_of(delivery),
     }
     event = f"{delivery.recipient} {at.timestamp()}"
-    # Several deliveries may report this at once, each with its own id in the body. One id with
-    # different content is normally refused as a conflict. But notifications that share a request
-    # hash, which ``for_request`` sets, count as duplicates whatever their content.
+    # Several deliveries may report this at once, each with its own id in the body. The shared
+    # request hash makes those reports duplicates.
     request_hash = hashlib.sha256(event.encode()).hexdigest()[:16]
     return _webhook(delivery, event, "endpoint.disabled", at, data).for_request(request_hash)
 
@@ -254,7 +266,9 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
 def sequence_callback_for(plan: SequencePlan, ending: SequenceEnding, state: str) -> Notification:
     """The webhook that reports that a sequence was acknowledged or declined.
 
-    Its labels are empty, because the stored plan has none; ``with_step_labels`` adds them.
+    ``plan`` is the sequence's stored list of steps, and ``ending`` says when, how and by whom it
+    was ended. The labels in the body are empty, because the plan has none; ``with_step_labels``
+    adds them.
     """
     step = next((each for each in plan.steps if each.name == ending.step), None)
     data = {

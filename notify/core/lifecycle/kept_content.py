@@ -22,17 +22,18 @@ VERSION: Final = 1
 MAX_CONTENT_BYTES: Final = 1_000_000
 """A larger message is kept without its attachments, and if necessary without its bodies."""
 KEY_PATTERN: Final = re.compile(r"[0-9a-f]{32}")
-"""The form of each hash in a copy. A message with any other is unreadable."""
+"""The form of the hashes of addresses and people in a copy. ``decode_kept`` refuses any other."""
 
 
 class KeptCopy(NamedTuple):
     """The compressed content of one generation (one send) of a notification, as it is archived.
 
-    Times are in microseconds. ``accepted_at`` is the ``created_at`` of the notification's record,
-    and tells two uses of an id apart. ``created_at`` is that of the notification itself; erasing a
-    person's data covers the copies that were created before the erasure. ``recipient_key`` and
-    ``person_key`` are hashes of the address and of the person's id, and ``others`` are the hashes
-    of an email's further addressees.
+    Times are in microseconds. ``accepted_at`` is when the notification was first queued. It equals
+    the creation time of the notification's record in the archive, and tells two uses of an id
+    apart. ``created_at`` is when the notification was built. Erasing a person's data covers the
+    copies whose ``created_at`` is before the erasure. ``recipient_key`` and ``person_key`` are
+    hashes of the address and of the person's id, and ``others`` are the hashes of an email's
+    further addressees.
     """
 
     id: str

@@ -7,6 +7,13 @@ else follows from a receipt, such as suppressing (blocking) an address. Nothing 
 
 A second try is a generation that sends an undelivered message through another provider. A copy is a
 cc or bcc address of an email.
+
+The rules turn on these states of a record:
+
+- ``WAITING``: an attempt has failed, and the notification will be tried again
+- ``SENT``: a provider has accepted the notification, and no final receipt has arrived
+- ``UNKNOWN``: an attempt got no response, so the notification may or may not have been sent
+- ``DELIVERED`` and ``UNDELIVERED``: a final receipt has arrived
 """
 
 from collections import defaultdict
@@ -66,6 +73,8 @@ def generation_of(
     # A waiting record is of a notification that will still be tried, so it has no outcome yet.
     if best is None or best.state is State.WAITING:
         return None
+    # A second try gets its record only after it was sent, and its receipt may come first. Such a
+    # receipt must wait for that record, and not be applied to the first try.
     is_early = len(generations) == 1 and _may_deny_second_try(receipt, best, sharing)
     return None if is_early else best
 
@@ -74,8 +83,9 @@ def _may_deny_second_try(
     receipt: DeliveryReceipt, first: NotificationRecord, sharing: Collection[str]
 ) -> bool:
     """Whether an "undelivered" receipt may be about a second try that has no record yet."""
-    # It is not if it names its generation, or if it is ``unwanted``: the recipient has blocked the
-    # message or opted out, which rules out a second try.
+    # There is no such doubt if the receipt names its generation. Nor is there if the receipt is
+    # ``unwanted`` (the recipient has blocked the message or opted out), which rules out a second
+    # try.
     if receipt.state is not ReceiptState.UNDELIVERED or receipt.unwanted or receipt.generation:
         return False
     names_first = bool(receipt.provider_id) and receipt.provider_id == first.provider_id
@@ -127,8 +137,9 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
             reason, code = None, None
         elif receipt.denies_delivery:
             # A failure: the message was undelivered, or the provider withheld it because of an
-            # earlier opt-out. It counts if the record has no final receipt yet, or in the two cases
-            # in which it overturns a delivery.
+            # earlier opt-out. It counts if the record has no final receipt yet, or if it overturns
+            # a delivery: an email has bounced, or another part of an SMS with an unknown number of
+            # parts has failed.
             others = arrived[receipt.provider]
             another_part = bool(receipt.part and others) and receipt.part not in others
             overturns = record.channel == "email" or (another_part and not parts)
@@ -208,7 +219,8 @@ def apply_receipt(receipt: DeliveryReceipt, record: NotificationRecord) -> Appli
 def awaiting_run(record: NotificationRecord) -> str | None:
     """Returns the id of the workflow's run that waits for this message's final receipt.
 
-    Returns None if no run waits for it, or if that receipt has not arrived.
+    Returns None if no run waits for the receipt, if the receipt has not arrived, or if a second try
+    may still follow.
     """
     settled = record.state in (State.DELIVERED, State.UNDELIVERED) and not awaits_second_try(record)
     # A run is one workflow sent to one person. It puts its id into its messages' labels, and
@@ -241,7 +253,8 @@ def is_complaint(receipt: DeliveryReceipt) -> bool:
 
     An unsubscribe, a STOP from a phone, and a refusal because of an earlier opt-out are not.
     """
-    # All of these have the state ``OPTED_OUT``. A refusal is the one that ``denies_delivery``.
+    # Complaints, unsubscribes, STOPs and refusals all have the state ``OPTED_OUT``. Only a refusal
+    # also says that the message was not delivered (``denies_delivery``).
     opted_out = receipt.state is ReceiptState.OPTED_OUT and not receipt.denies_delivery
     return opted_out and not receipt.unsubscribe and not has_phone_numbers(receipt.channel)
 

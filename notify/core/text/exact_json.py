@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, Self
 
+# Group 1 is a float. Strings and integers are matched only to skip them.
 _STRING_OR_FLOAT: Final = re.compile(
     r'"(?:[^"\\]++|\\.)*+"|(-?[0-9]++[.e][-+.e0-9]++|NaN|-?Infinity)|[0-9]++'
 )
@@ -74,7 +75,7 @@ def _floats_last_first(value: Any) -> list[float]:
 
 
 parse_json: Final = json.JSONDecoder(parse_float=read_number).decode
-"""Parses JSON that Notify has stored. Use ``read_json`` for text from outside."""
+"""Parses JSON that Notify has stored. Text from outside needs ``untrusted_json.read_json``."""
 compact_json: Final = json_writer(ensure_ascii=False, separators=(",", ":"))
 ascii_json: Final = json_writer(separators=(",", ":"))
 readable_json: Final = json_writer(ensure_ascii=False)

@@ -38,21 +38,25 @@ class Conditions:
 
     stored: tuple[str, ...] = ()
     """If not empty, the recipient must still be among the person's stored addresses or devices. The
-    value lists the channels of the message's step."""
+    value lists the channels of the message's step. If the address is no longer the person's, the
+    worker uses them to see whether another message of that step was sent.
+    """
     waits: bool = False
     """Whether the message waits for the end of quiet hours."""
     quiet: tuple[str, ...] = ()
-    """The workflow's quiet hours, which apply unless the person has some."""
+    """The workflow's quiet hours, which apply unless the person has set their own."""
     own_quiet: bool = False
     """Whether ``quiet`` is from the run's ``to`` instead, and replaces the person's."""
     zone: str = ""
-    """The zone from the run's ``to``, which replaces the person's."""
+    """The time zone from the run's ``to``, which replaces the person's."""
     optional: bool = False
     """Whether the person may opt out of the message's category, whatever ``categories.toml``
     says.
     """
     after_whatsapp: bool = False
-    """Whether the message is a marketing SMS that follows its run's WhatsApp step."""
+    """Whether the message is a marketing SMS that follows its run's WhatsApp step. Such an SMS also
+    obeys the recipient's opt-out of marketing on WhatsApp.
+    """
     of_tenant: tuple[str, ...] = ()
     """The fields, such as ``sender``, that an email takes from its tenant (a customer organization)
     at each attempt.
@@ -63,11 +67,13 @@ class Conditions:
     it.
     """
     run_expiry: int | None = None
-    """The run's own ``expires_at`` in epoch seconds, if the message expires with its step."""
+    """The run's own ``expires_at`` in epoch seconds, if the message expires with its step. The
+    message gets this expiry back if no later step replaces it; see ``without_fallback``.
+    """
     unless: tuple[str, ...] = ()
-    """For a message of a later step, what makes the message unnecessary: a delivery on one of these
-    channels of the earlier steps or, with the entry ``READ``, that the person has read the run's
-    inbox item.
+    """The events that make a fallback (a message of a later step) unnecessary. An entry that is a
+    channel means that an earlier step's message was delivered on that channel. The entry ``READ``
+    means that the person has read the run's item in their in-app inbox.
     """
 
     def to_label(self) -> str:
@@ -91,6 +97,8 @@ class Conditions:
     def of(cls, labels: Mapping[str, str]) -> "Conditions":
         """Reads the conditions from a message's labels, ignoring other versions' additions."""
         internal = InternalLabels(labels)
+        # A workflow labels its messages with the ``person``. Without that label, conditions are
+        # ignored.
         if internal.person is None or not (text := internal.conditions):
             return _NO_CONDITIONS
         found = {name: value for name, _, value in (p.partition("=") for p in text.split("|"))}
@@ -126,6 +134,7 @@ def ends_with_step(labels: Mapping[str, str]) -> bool:
     its step if its run waits for its outcome.
     """
     stated = Conditions.of(labels).with_step
+    # The label ``until`` names the outcome for which the run waits, such as "delivered".
     return InternalLabels(labels).until is not None if stated is None else stated
 
 

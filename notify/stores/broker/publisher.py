@@ -10,6 +10,16 @@ unconfirmed at once. Its caller does the I/O, on a connection from a pool.
 
 Both publish a message again if the connection is lost, so the message may be queued twice. It is
 still sent only once, because workers record each notification's state in Redis (the ledger).
+
+Both ways of publishing use the class ``Connection``, through these members:
+
+- ``publish`` buffers a message, and ``run(seconds)`` does the I/O, waiting at most that long
+- ``unconfirmed`` has the messages that RabbitMQ has not answered yet
+- ``answers`` has the finished publishes for the caller to collect, each with its error or None
+- ``lost`` is the error that has ended the connection, or None
+- ``doubtful`` says that a refusal (``QueueFull``) may be the connection's fault. RabbitMQ keeps
+  refusing a queue's messages on a connection whose channel was opened while that queue had no
+  leader, so only the refusals on a connection that has just been opened are believed.
 """
 
 import logging
@@ -153,7 +163,8 @@ class Publisher:
         return self._refusals.explain(self._broker, exchange, message, deadline)
 
     def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
-        # The probes that a process sends to itself are not counted.
+        # A message without an exchange is counted only if it goes to a work queue. That leaves out
+        # the test messages that a worker sends to itself.
         if self._metrics is not None and (exchange or message.routing_key in _WORK_QUEUES):
             self._metrics.publishes.labels(publish_outcome(error)).inc()
 
@@ -180,9 +191,7 @@ class Publisher:
             raise
         except QueueFull:
             self._avoid(shared.connection.url)
-            # RabbitMQ keeps refusing a queue's messages on a channel that was opened while the
-            # queue had no leader. A connection is ``doubtful`` once it is old enough for that to be
-            # the cause.
+            # A refusal on a connection that has just been opened is final.
             if not shared.connection.doubtful:
                 raise
             # Try once more on a new connection, whose answer is final.
@@ -325,7 +334,7 @@ class Publisher:
         return connection
 
     def _avoid(self, url: str) -> None:
-        """Makes the next connection try this node last.
+        """Makes the next connection try this node last, after a failure, a timeout or a refusal.
 
         A node that is cut off from its cluster may still accept connections, but confirms nothing.
         """
@@ -442,6 +451,9 @@ class _SharedConnection:
             with self._lock:
                 new, self._new = self._new, []
                 self.retired = self.retired or has_expired(connection.opened)
+                # ``end`` is when this thread gives up: at the last caller's deadline while messages
+                # are under way, and otherwise when the connection is retired or has been idle for
+                # too long.
                 if new or connection.unconfirmed:
                     last_used, end = now, self._last_deadline
                 else:
@@ -591,6 +603,8 @@ class _Window:
         waits = self._is_full(0 if self._to_repeat else limit)
         # The background thread may have read the last confirms already: then no more will come.
         connection.run(deadline - time.monotonic() if waits and not connection.answers else 0)
+        # Collect the answers, and then deal with a lost connection, with refused messages that are
+        # due for a new connection, or with a timeout.
         results = self._collect(connection)
         if connection.lost is not None:
             results += self._lost(connection.lost, deadline)

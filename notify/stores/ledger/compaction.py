@@ -3,8 +3,8 @@
 The ledger must remember a finished notification, so that it recognizes duplicates. Once the SQL
 archive has the details, a *tombstone* is enough: a few packed bytes, stored with others in a shared
 hash, its *bucket*. The archiver process calls this module to compact records if
-``redis.compact_after`` is set, and to delete expired tombstones. ``tombstones`` describes the
-format.
+``redis.compact_after`` is set, and to delete expired tombstones. The module ``tombstones``
+describes the format.
 
 The ledger is divided by id into partitions. Each has a hash ``PREFIX:compacted``, which outlasts
 all its buckets:
@@ -33,6 +33,11 @@ _BUCKETS_PER_SCRIPT: Final = 50
 # (the key ``PREFIX:compacted``) and ``buckets`` (their number). It also defines ``field_of``, which
 # hashes an id, and ``bucket_of``, which chooses the bucket for that hash. A tombstone begins with
 # its expiry in seconds, as four bytes.
+#
+# ``store_tombstone`` writes one tombstone, and extends the expiry of its bucket and of the
+# directory. If the bucket then has more than ``FULL`` fields, ``split`` adds one bucket by linear
+# hashing, which divides the next bucket in turn and not necessarily the full one. ``SLACK`` is the
+# tolerance, in seconds, between two expiry times.
 STORE_FUNCTIONS: Final = """
 -- Redis packs a hash of up to 128 fields. Few buckets get much above this size.
 local FULL = 64
@@ -94,7 +99,11 @@ end
 # "=cancelled" stands in for the provider. A routed run's detail lists the suffixes of its messages'
 # ids. ``ending`` is 1 for a sent record, 2 for a skipped one, and 3 for a routed one.
 #
-# KEYS: the partition's ``marker``; see ``partitions``.
+# The earlier hashes also identify a duplicate, and each is followed by a comma. A tombstone has
+# room for one: the hash of the original request, which has 16 digits, and so 17 characters with its
+# comma. ``HEAD`` is the binary format of the tombstone's fields before the hashes.
+#
+# KEYS: the partition's ``marker``, a key that every partition has; see the module ``partitions``.
 # ARGV: the prefix, 1 if the runs are known to be over, then for each record its id, its generation,
 # and until which second the archive keeps it.
 # Returns the number of replaced records, and then, for each run that needs the check, its id and
@@ -140,7 +149,7 @@ return reply
 )
 
 # Deletes the expired tombstones in a range of buckets, and returns the total number of buckets.
-# KEYS: the partition's ``marker``; see ``partitions``.
+# KEYS: the partition's ``marker``, a key that every partition has; see the module ``partitions``.
 # ARGV: the prefix, the first bucket and the size of the range.
 _SWEEP: Final = Script(
     TOMBSTONE_FUNCTIONS
@@ -240,7 +249,8 @@ class Compaction:
         ``runs`` has each run's message ids. A run's record lists these messages, and cancelling and
         the messages' own checks need that list until all of them have ended. A run that has joined
         a digest (a combined message) needs its record too, because it can still be withdrawn from
-        the digest. A run that is over stays over.
+        the digest. A run that is over stays over, so the result cannot become wrong before the
+        caller uses it.
         """
         messages = SummaryReads(self._partitions, (id for ids in runs.values() for id in ids))
         # The key "digest-of:ID" exists for a run that has joined a digest.

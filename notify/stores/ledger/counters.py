@@ -2,16 +2,17 @@
 
 The counter is stored both in Redis and in the archive (the SQL database). After the archive has
 changed, the archiver process raises the counter in Redis, waits until that write is durable, and
-only then stores the value in the archive. So no restart or failover leaves Redis with a lower value
-than the archive has, and a lower value proves a loss.
+only then stores the value in the archive. A durable write survives a restart or a failover, so a
+lower value in Redis than in the archive proves a loss.
 
 Ordinary traffic does not raise the counter, so a restored Redis cannot catch up unnoticed. The
 counter's values follow the clock, so no value is used twice, even if both Redis and the archive are
 restored.
 
-The main Redis, called "home", has its counter in the hash of ``stores.directory.loss_watch``. On a
-cluster, the ledger (the state of every notification) is divided into partitions. Each of them also
-has the counter, in a hash called its *marker*.
+The main Redis, called "home", has its counter in the hash that the module
+``stores.directory.loss_watch`` describes. On a cluster, the ledger (the state of every
+notification) is divided into partitions. Each of them also has the counter, in a hash called its
+*marker*.
 """
 
 from collections.abc import Iterable, Mapping
@@ -29,7 +30,7 @@ from notify.stores.redis.connection import Command, Script
 COUNTER_FIELD: Final = "counter"
 
 # Returns the counter in the hash KEYS[1], or -1 if that key is a string. The module ``moving``
-# makes it one when it moves the ledger to or from a cluster.
+# replaces a marker with a string when it moves the ledger to or from a cluster.
 _READ: Final = Script("""
 if redis.call('TYPE', KEYS[1])['ok'] == 'string' then return -1 end
 return tonumber(redis.call('HGET', KEYS[1], 'counter')) or 0
@@ -38,7 +39,9 @@ return tonumber(redis.call('HGET', KEYS[1], 'counter')) or 0
 # counter is below the archive's.
 # KEYS: the hash with the counter.
 # ARGV: the archive's value
-# ``watch_restore`` does the comparison. Its "0:" skips another check, which is not needed here.
+# ``watch_restore`` does the comparison. It takes "POSITION:COUNTER", where POSITION is a second
+# number whose fall shows a loss, and 0 skips that check. ``raise_counter`` sets the counter to the
+# current time in milliseconds, or to its old value plus one if that is more.
 _NEXT: Final = Script(
     WATCH_FUNCTIONS + "watch_restore(KEYS[1], '0:' .. ARGV[1]) return raise_counter(KEYS[1], 0)"
 )
@@ -63,6 +66,8 @@ class DurableCounters:
 
     ``partitions.all`` are the ledger's partitions, and ``partitions.home`` stands for the main
     Redis. A partition's ``place`` routes commands to its shard, and is empty for the main Redis.
+    ``partition.own`` directs a command to that partition, and ``partitions.confirm`` executes a
+    command there and waits for the replicas.
     """
 
     def __init__(self, partitions: Partitions) -> None:
@@ -83,6 +88,8 @@ class DurableCounters:
         partitions, home = self._partitions, self._partitions.home
         # The main Redis chooses the new value, and a cluster's partitions then get the same one.
         value = int(partitions.run(home, _NEXT, [self._state], [archived.get(COUNTER, 0)]))
+        # ``shards`` gets the partitions of each shard that has taken the value, and ``durable``
+        # those whose server has made it durable.
         shards, durable = [], [home]
         for own in partitions.by_shard().values() if partitions.cluster else ():
             with suppress(ShardUnavailable):

@@ -5,9 +5,9 @@ on a cluster, and each partition has a hash called its *marker*. A move can be k
 and repeated.
 
 While keys are copied, both sides are *closed*: their markers are replaced by strings. In every
-release, a worker increments a field of the marker before it sends, which fails on a string. Every
-script that would mistake a missing record for an unknown id fails there too. The marker at home
-says where the ledger is, and changing that marker commits the move:
+release, a worker increments a field of the marker before it sends, which fails on a string. A
+script that would mistake a missing record for an unknown id also fails on a closed side. The marker
+at home says where the ledger is, and changing that marker commits the move:
 
     a hash            at home
     moving|ORIGIN     closed on both sides; ORIGIN, "home" or "cluster", still has all the data
@@ -17,8 +17,8 @@ The source is deleted only after the commit. Until then, ``PREFIX:closed`` keeps
 of each marker.
 
 Values are copied with ordinary commands, because the servers' versions may differ. A record on the
-target is overwritten only if it is unfinished, and the copied one is finished. So copying a page
-again changes nothing, and a move loses nothing even if both sides have been in use.
+target is overwritten only if it is unfinished, and the copied one is finished. So copying the same
+keys again changes nothing, and a move loses nothing even if both sides have been in use.
 """
 
 import json
@@ -47,12 +47,13 @@ HOME: Final = "home"
 CLUSTER: Final = "cluster"
 MOVING: Final = "moving"
 
-# A key's *family* is the word after the partition's prefix. This maps each family whose keys end
-# with a notification's id to its family on the target. A "note" records that an id was accepted.
-# Release 0.2 stored notes in the family "a", where only the string keys are notes; the other keys
-# belong to providers.
-# The families are "n" for records, "run" for the state of workflows, "fan-out" for the progress of
-# broadcasts, and "again" for messages that are kept for a resend through another provider.
+# A key's *family* is the word after the partition's prefix. The keys of these families end with a
+# notification's id: "n" for records, "note" for the notes that an id was accepted, "run" for the
+# state of workflows, "fan-out" for the progress of broadcasts, and "again" for messages that are
+# kept for a resend through another provider.
+#
+# Each is mapped to its family on the target, which differs only for "a". Release 0.2 stored notes
+# in that family, as strings. Its other keys belong to providers, and stay where they are.
 _OF_IDS: Final = {each: each for each in ("n", "note", "run", "fan-out", "again")} | {"a": "note"}
 _LOCK_SECONDS: Final = 30
 _KEYS_PER_SCRIPT: Final = 100
@@ -62,7 +63,8 @@ _STATE: Final = Script("""
 return redis.call('TYPE', KEYS[1])['ok'] == 'hash' and 'home' or redis.call('GET', KEYS[1])
 """)
 
-# Closes a partition: saves its marker under another key, and puts a string in its place.
+# Closes a partition: saves its marker under another key, and puts a string in its place. If the
+# saved marker lacks ``STEPS`` or ``INTACT_SINCE``, which ``_commit`` explains, they are added.
 # KEYS: the marker, and the key for the copy.
 # ARGV: the string, and 1 if this side is the origin.
 _CLOSE: Final = Script(f"""
@@ -111,7 +113,7 @@ for i, key in ipairs(KEYS) do
 end
 """)
 
-# Returns each tombstone (a compacted record, see ``tombstones``) of the hash KEYS[1] in
+# Returns each tombstone (a finished record, packed into a few bytes) of the hash KEYS[1] in
 # hexadecimal: its field, a byte of padding, and its value.
 _EXPORT_TOMBSTONES: Final = Script(
     TOMBSTONE_FUNCTIONS
@@ -122,7 +124,7 @@ return found
 """
 )
 
-# Stores the tombstones that have not expired.
+# Stores the tombstones that have not expired. The argument ``true`` allows a closed partition.
 # KEYS: the marker.
 # ARGV: the prefix, and the tombstones.
 _IMPORT_TOMBSTONES: Final = Script(
@@ -157,9 +159,10 @@ class LedgerMove:
 
     Methods raise ``LedgerUnavailable``, after which the move can be repeated.
 
-    The results that wait for the SQL archive are not copied, so ``drain`` must take them all out of
-    the stream that it is given. After each batch it must call its second argument, which renews the
-    move's lock. ``on_copied`` is called with the number of keys or tombstones in each page.
+    The results of sends wait in a Redis stream until they are stored in the SQL archive. That
+    stream is not copied, so ``drain`` must empty it. After each batch, ``drain`` must call its
+    second argument, which renews the move's lock. ``on_copied`` is called with the number of keys
+    or tombstones in each page.
     """
 
     def __init__(
@@ -177,6 +180,8 @@ class LedgerMove:
         self._on_copied = on_copied
         # A *side* is one of these two sets of partitions. ``side.all`` lists them, and
         # ``side.confirm`` executes commands in one of them and waits for its replicas.
+        # ``side.home`` is the main Redis as a partition, and ``partition.own`` directs a command to
+        # that partition's server.
         self._home = Partitions(redis, prefix=prefix, replicas=replicas, at_home=True)
         self._cluster = Partitions(redis, prefix=prefix, replicas=replicas, moving=True)
         assert self._cluster.cluster is not None
@@ -315,9 +320,9 @@ class LedgerMove:
         if to == HOME:
             self._home.confirm(home, _OPEN.command([home.marker], [*fields, *sums]))
         else:
-            # Start each partition's loss counter (see ``counters``) at home's value. The archive
-            # may have values from an earlier time on a cluster, and a lower one would look like a
-            # loss.
+            # Start each partition's loss counter (see the module ``counters``) at home's value. The
+            # archive may still have these counters from an earlier use of a cluster, and a
+            # partition with a lower value would seem to have lost data.
             if counter := self._ask(
                 self._home, home, "HGET", state_key(home.prefix), COUNTER_FIELD
             ):
@@ -333,6 +338,7 @@ class LedgerMove:
     def _delete(self, side: Partitions) -> None:
         """Deletes the keys that a committed move has left on the side that is now closed."""
         home = self._home.home
+        # Home's saved marker is deleted last, so without it nothing is left to clean up.
         if not self._ask(self._home, home, "EXISTS", _closed(home)):
             return
         with self._undisturbed(side):

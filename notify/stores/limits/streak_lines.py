@@ -1,8 +1,9 @@
 """A provider's successes and failures as values, and as the lines of text that Redis stores.
 
-Each process collects its ``Results`` and reports them to Redis, where ``streak_functions`` merges
-the lines. ``streaks`` reads them back to find a *streak*: a series of failures that no success has
-followed, which marks the provider as failing. The lines are a stored format.
+Each process collects its ``Results`` and reports them to Redis, where the Lua code of the module
+``streak_functions`` merges the lines. The module ``streaks`` reads them back to find a *streak*: a
+series of failures that no success has followed, which marks the provider as failing. The lines are
+a stored format.
 
 Each line has a key, and a success ends the earlier failures with the same key. A key consists of:
 
@@ -31,8 +32,8 @@ MOST_FAILURES_PER_KEY: Final = 20
 MOST_SUCCESSES: Final = 50
 """The number of routes, and of senders, whose latest success is kept for each source."""
 LONGEST_LAG: Final = 300_000_000
-"""A success cannot end the failure of a message that was sent more than this many microseconds
-after the successful one.
+"""A success ends only the failures of messages that were sent at most this many microseconds after
+the successful message.
 """
 _ASSUMED: Final = "assumed"
 _KINDS: Final = {each.value: each for each in FailureKind}
@@ -41,8 +42,8 @@ _KINDS: Final = {each.value: each for each in FailureKind}
 class Success(NamedTuple):
     """When a notification was sent (``at``), and when Notify learned of its success (``seen``).
 
-    Times are microseconds. ``is_assumed`` marks a delivery that no receipt has confirmed or denied,
-    on a route that has never reported a delivery.
+    Times are microseconds. On some routes, receipts report only failures. There, a message without
+    a final receipt is taken to be delivered after a while, which ``is_assumed`` marks.
     """
 
     at: int
@@ -72,9 +73,10 @@ class Failure(NamedTuple):
         """Returns whether this failure still counts against the provider despite a success.
 
         It counts if it was both sent and reported after the success, or was sent more than
-        ``LONGEST_LAG`` after it. So one message that fails on every retry does not count against a
-        provider that sends others. Nor does a failure that was reported before the success was,
-        because receipts of failures may simply arrive faster.
+        ``LONGEST_LAG`` after it. "Sent" refers to the first attempt, so one message that fails on
+        every retry does not count against a provider that has sent others since. The order of the
+        reports matters because receipts of failures may simply arrive faster than those of
+        successes.
         """
         if success is None or self.at > success.at + LONGEST_LAG:
             return True
@@ -99,7 +101,9 @@ def keys_of(route: Route, of_receipts: bool) -> Keys:
 class Results:
     """What one process has learned about one provider since its last report."""
 
+    # The latest success, by its route and by whether it comes from receipts.
     successes: dict[tuple[Route, bool], Success] = field(default_factory=dict)
+    # Each failure with the key of its line.
     failures: list[tuple[str, Failure]] = field(default_factory=list)
 
     def succeed(self, route: Route, success: Success, *, of_receipts: bool = False) -> None:
@@ -115,6 +119,9 @@ class Results:
         the cause, it replaces an earlier failure of the same recipient instead, so that a person
         who asks for a login code again and again counts only once.
         """
+        # ``OF_RECEIPTS`` are the kinds of failure that receipts report. ``OF_ANY_DESTINATION`` are
+        # those that the destination cannot explain, such as an outage. Redis keeps one failure for
+        # each stored ``id``.
         keys = keys_of(failure.route, failure.evidence in OF_RECEIPTS)
         recipient = failure.recipient[:3]
         id = failure.id if failure.evidence in OF_ANY_DESTINATION else recipient or failure.id

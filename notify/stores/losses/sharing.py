@@ -88,6 +88,7 @@ def announcing_archive(
         others = uses.read()
         if (own := others.pop(name, "")) and {*others.values()} == {own}:
             return own
+        # The identity is empty if the probe could not read the database.
         identity = ArchiveProbe(url, in_child=True).result.identity
         return identity and _hash(identity)
 

@@ -6,15 +6,24 @@ database), which numbers them. Redis's *position* is the number up to which it h
 changes. If Redis has lost data, sending waits while the archiver restores the subjects from the
 archive. If the archive is behind instead, the subjects that differ are *copied* into the log again.
 
-One step of the archiver begins with ``read`` and ends with ``settle``. That does nothing if Redis
-has changed in between, through another archiver's step or through a loss. ``directory.loss_watch``
-describes the *state hash*, which has the position, and explains a *hold*, the longer wait after
-Redis has also lost outcomes of sends.
+One step of the archiver begins with ``read`` and ends with ``settle``. ``settle`` does nothing if
+Redis has changed in between, through another archiver's step or through a loss.
 
 A missing key is no evidence of a removal, because Redis may have lost it. So the sorted sets
 ``consent:emptied`` and ``consent:forgotten`` list the subjects that a recent change has emptied or
 erased, scored by its time in microseconds. Only these subjects are removed from an archive that was
 restored from a backup.
+
+The position is kept in the *state hash*, which the module ``directory.loss_watch`` describes in
+full. The scripts here use these of its fields:
+
+- ``version``: a random text that every step replaces, so that a step notices another's writes
+- ``lost``: set while sending waits for a restore; ``ended`` says who has ended that wait early
+- ``held``: set during a *hold*, the longer wait after Redis has also lost outcomes of sends
+- ``seen``: the position that was known before the loss
+- ``recopy``: set while all subjects must be compared with the archive
+- ``changed``: the time of the newest archived change that Redis has
+- ``merging``: set during a restore from a different archive, to ``changed`` as of the switch
 """
 
 import json
@@ -62,7 +71,9 @@ from notify.stores.redis.connection import Command, Script, SharedRedis, transla
 PAGE: Final = 1000
 """The log entries or subjects that one script handles, which blocks Redis for milliseconds."""
 INDEXED: Final = (TENANTS, FOLLOWING, *EXPIRING_SUBJECTS)
-"""The key prefixes of the subjects that have derived keys, which a restore must rebuild too."""
+"""The key prefixes of the subjects that have *derived keys*: other Redis keys, such as indexes,
+that are computed from a subject. The archive lacks those keys, so a restore must rebuild them.
+"""
 # A *mark* records that an address was erased, and a *mode* is the state that an operator has set
 # for a provider. Each has a subject, and a derived key that workers read. Release 0.4 and earlier
 # stored only the derived key, which these patterns match.
@@ -89,7 +100,9 @@ class LogPage:
     is_held: bool = False
     # The identity of the archive that ``position`` refers to.
     archive: int | None = None
-    # A checkpoint of the counter that numbers the changes to notifications' records in the archive.
+    # The archive also numbers the changes to notifications' records, and the archiver copies that
+    # counter to a *checkpoint* in both stores. This is Redis's copy. An archive with a lower
+    # checkpoint is taken to be restored from a backup.
     records_checkpoint: int = 0
 
 
@@ -134,15 +147,20 @@ class ChangeSync:
     def adopt_archive(self, archived: Mapping[str, int]) -> None:
         """Saves the archive's identity in Redis, and begins a restore if it is another archive.
 
-        ``archived`` are the rows of the archive's table ``meta``. ``archive_identity`` has the
-        details.
+        ``archived`` are the rows of the archive's table ``meta``. The module ``archive_identity``
+        has the details.
         """
         history = int(has_history(archived)), archived[LAST_RECORD]
         arguments = archived[IDENTITY], secrets.token_hex(8), *history
         self._redis.run(ADOPT_ARCHIVE, self._keys[1:], arguments)
 
     def compare_counter(self, archived: int) -> None:
-        """Begins a hold if Redis has a backup's mark, or its counter is below the archive's."""
+        """Begins a hold if Redis proves to be an older copy of itself.
+
+        That is so if Redis has the field that marks every backup, or if its loss counter is below
+        ``archived``. The counter only rises, and ``archived`` is the archive's copy of it.
+        """
+        # The argument is "POSITION:COUNTER". A position of 0 skips the check of the position.
         self._redis.run(_COMPARE_COUNTER, self._keys, [f"0:{archived}"])
 
     def mark_lost(self, *, everything: bool = False) -> None:
@@ -219,12 +237,13 @@ class ChangeSync:
                 yield [start + name for name, _ in page]
             if len(page) < PAGE:
                 return
-            # The next page begins with the last score again, which several entries may share.
+            # The next page begins with the last score again, which several entries may share. If
+            # the whole page had one score, "(" moves past it, or the loop would never end.
             first, last = page[0][1], page[-1][1]
             lowest = f"{'(' if first == last else ''}{last:.0f}"
 
     def marks_and_modes(self) -> Iterator[list[str]]:
-        """Yields pages of the subjects of erased addresses' marks and of providers' modes.
+        """Yields pages of the subjects that record erased addresses and providers' modes.
 
         It creates those subjects that are missing; see ``adopt``. It scans the whole Redis
         database.
@@ -273,7 +292,7 @@ class ChangeSync:
         return bool(self._redis.run(_COPY, self._keys, arguments))
 
     def records_checkpoint(self) -> int:
-        """Returns Redis's copy of the archive's record counter; see ``archive.records.counter``."""
+        """Returns the current value of ``LogPage.records_checkpoint``."""
         return self.read(limit=1).records_checkpoint
 
     def store_records_checkpoint(self, number: int) -> None:
@@ -315,7 +334,12 @@ def _encode(states: Sequence[SubjectState]) -> str:
 
 
 # The functions and constants that the scripts below share. KEYS are the log and the state hash. The
-# Lua code calls a subject that expires, such as a cancellation, a "fact".
+# Lua code calls a subject that expires, such as a cancellation, a "fact". A subject's ``family`` is
+# its key prefix.
+#
+# ``reindex`` rebuilds a subject's derived keys. A restored fact has no expiry yet
+# (``is_unapplied``), so ``reindex`` writes the key that workers read (``APPLY``), and then sets the
+# fact's expiry. ``FACT_KEPT`` is the number of seconds for which facts and removals are remembered.
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -419,15 +443,17 @@ if ARGV[1] ~= '' then redis.call('HSET', KEYS[2], 'position', 0, 'version', ARGV
 # The script has three parts:
 #
 # 1. It deletes the entries from the log. ``note_removal`` lists each subject that an entry has
-#    emptied or erased in the set "emptied" or "forgotten".
-# 2. It writes the restored subjects, and rebuilds their derived keys. ``merging`` is set after
-#    Redis was paired with a different archive. Neither store has the whole history then, so the
-#    two versions are merged, and the archive's counts as newer if it changed after that time.
+#    emptied or erased in the set "emptied" or "forgotten". An entry's items 2, 8 and 10 are its
+#    subject, its mode ("forget" for an erasure) and the fields that it wrote. The summaries of
+#    scheduled notifications (``SEND_ATS``) are skipped, because they exist only in the archive.
+# 2. It writes the restored subjects, and rebuilds their derived keys. If ``merging`` is set,
+#    neither store has the whole history, so a subject's two versions are merged. The archive's
+#    version counts as the newer one if it was changed after the time in ``merging``.
 #    A suppression that is newer than its last archived change (``unlogged``) is left alone,
-#    unless the archive has a suppression without the narrowing field ``scope``.
+#    unless the archive has one that blocks all messages, which is one without a ``scope``.
 # 3. It stores the position, and ends the wait if the restore is complete and there is no hold.
-#    The key ":settling" delays that for two seconds after a provider's mode was restored, so
-#    that workers read the mode first. ``seen`` is the position that was known before the loss.
+#    The key ":settling" keeps the wait going for two seconds after a provider's mode was
+#    restored, so that workers read the mode before they send.
 _SETTLE: Final = Script(
     _PRELUDE
     + MERGE_FUNCTIONS
@@ -522,6 +548,9 @@ return settling and 0 or 1
 # and must drop the subject's history too. A subject that Redis lacks is left alone, unless it was
 # emptied or erased after its last archived change. Two fields are never archived, and so are not
 # compared: a suppression's ``unreported``, and a cancellation's ``selector``.
+#
+# An erasure shows in the set "forgotten", in a suppression whose address was replaced by "erased",
+# or in a field ``erased`` (the time of the erasure) that differs from the archive's.
 _COMPARE: Final = (
     _PRELUDE
     + """

@@ -70,9 +70,10 @@ class MajoritySentinels(Sentinel):
     def _usable(self, states: Sequence[Any], service_name: str) -> Any:
         """Returns an answer that has the latest epoch and reports the master as up, or None.
 
-        Answers from a failover in progress are ignored. The sentinel that leads a failover has the
-        new epoch first, but names the former master until all replicas follow the new one. If the
-        former master is back, it would accept writes that are lost when it is demoted.
+        The epoch is a number that rises with every failover. Answers from a failover in progress
+        are ignored. The sentinel that leads a failover has the new epoch first, but names the
+        former master until all replicas follow the new one. If the former master is back, it would
+        accept writes that are lost when it is demoted.
         """
         epoch = max((each["config-epoch"] for each in states), default=0)
         settled = (each for each in states if "failover_in_progress" not in each["flags"])
@@ -111,6 +112,8 @@ class ServerConnection(redis.Connection):
     @property
     def is_superseded(self) -> bool:
         """Whether a newer connection to the same address has reached another primary."""
+        # ``identity_at`` returns the process's record of which server answers at an address. Each
+        # new connection updates that record from the server's INFO.
         return self._opened < identity_at(self.host, self.port).changed_at
 
     def connect(self) -> None:

@@ -26,10 +26,11 @@ from notify.stores.archive.schema import DEAD_LETTERS
 def letter_identities(
     connection: Connection, letters: Sequence[DeadLetter], retention: Callable[[str | None], float]
 ) -> list[str]:
-    """Returns the identity under which to store each letter. The caller holds ``lock_records``.
+    """Returns the identity under which to store each letter.
 
     A letter that was accepted within the retention of a stored letter with the same ordinary
     identity is a duplicate, and gets that letter's identity. ``retention(channel)`` is in seconds.
+    The caller must have called ``lock_records``, which keeps other writers out of the archive.
     """
     ordinary, found = [*map(identity, letters)], []
     uses = _stored_uses(connection, letters, ordinary)
@@ -42,6 +43,8 @@ def letter_identities(
                 for name, other in known.items()
                 if not is_later_use(max(at, other), min(at, other), kept)
             )
+            # A duplicate takes the stored identity. A later use of a known id gets an identity with
+            # its time of acceptance, and the first use keeps the ordinary one.
             key = next(same, None) or (identity(letter, accepted=at) if known else key)
             known.setdefault(key, at)
         found.append(key)

@@ -3,7 +3,15 @@
 A *run* is one workflow sent to one person. Its *family* consists of its messages and, if the run
 was collected into a *digest* with other runs, of that digest and its messages. For a range of
 changed records, this module finds the affected runs, reads their families in a few queries, and
-passes them to ``core.workflows.results`` to be judged. ``results`` stores the judgments.
+passes them to the module ``core.workflows.results`` to be judged. The module ``results`` in this
+package stores the judgments.
+
+The values that go to and from the judging are:
+
+- ``MemberStatus``: the state of one member of a family, with the reason for it
+- ``RunFacts``: a run's or digest's own status, its history, and its messages' statuses
+- ``Judgment``: the result, such as "reached" or "missed", its cause, and the ids of the failures
+  that an operator should look at
 """
 
 import json
@@ -33,7 +41,8 @@ from notify.stores.archive.schema import AWAITS_SECOND_TRY, DEAD_LETTERS, NOTIFI
 
 _RECORDS: Final = NOTIFICATIONS.c
 # Selects the runs, digests and messages of runs whose last change has a number from "first" to
-# "last". A change that only stored a run's result is left out.
+# "last". A change that only stored a run's result is left out, because it needs no new judgment.
+# ``result_change`` is the number of such a change.
 CHANGED_IN_RUNS: Final = select(_RECORDS.id, _RECORDS.channel).where(
     _RECORDS.change.between(bindparam("first"), bindparam("last")),
     (_RECORDS.channel == PERSON)
@@ -150,6 +159,8 @@ class _Families:
             rows = self._connection.execute(
                 query.where(among(self._connection, letters.id, missing))
             )
+            # ``CONFLICT`` is the reason of a dead letter (a failed notification) whose id was
+            # already in use.
             self._taken = {
                 id
                 for id, reason, labels in rows
@@ -157,6 +168,8 @@ class _Families:
             }
 
     def facts(self, run: FamilyRecord) -> RunFacts:
+        # ``without_record`` returns the status to assume for a digest or a message that has no
+        # record: still queued, or no state at all if its record may have been deleted.
         stored, digest = run.stored.result, None
         if run.digest in self._members:
             digest = self._with_messages(self._members[run.digest], stored)

@@ -45,6 +45,7 @@ from notify.stores.archive.records.writing import (
 )
 from notify.stores.archive.schema import NOTIFICATIONS, RECEIPTS
 
+# Maps the stored text of a callback's state to its enum member.
 _EVENTS: Final = {str(each): each for each in (*Result, *State)}
 
 
@@ -53,7 +54,8 @@ class RecordStore(Database):
 
     Two inherited attributes affect writes. ``subscriptions`` says which changes an application
     wants a status callback (a webhook) for. ``sharing`` returns the providers that use the same
-    vendor account as a receipt's provider, and whose message it may therefore be about.
+    vendor account as a receipt's provider, because the receipt may be about a message that one of
+    them has sent.
     """
 
     def add(self, records: Iterable[NotificationRecord]) -> int:
@@ -67,8 +69,9 @@ class RecordStore(Database):
         That is one transaction, unless there are several ``writers`` on PostgreSQL.
         """
         new = 0
-        # Several writers take turns at partitions (shares of the ids), so that they can work at
-        # once. Receipts whose id is unknown are grouped under None, and saved last.
+        # The ids are divided into partitions, and each writer locks only those that it is working
+        # on, so that several can write at once. Receipts whose id is unknown are grouped under
+        # None, and saved last.
         if writers > 1 and self.dialect == "postgresql":
             with self.reading() as connection:
                 grouped = receipts_by_partition(connection, [*receipts])
@@ -103,7 +106,10 @@ class RecordStore(Database):
             mark_runs_changed(connection, (each.labels for each in records))
 
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
-        """Returns the receipts of those notifications that have any, oldest first."""
+        """Returns the receipts of those notifications that have any, oldest first.
+
+        A receipt that has not found its record yet (``unmatched``) is left out.
+        """
         columns, records = RECEIPTS.c, NOTIFICATIONS.c
         query = select(RECEIPTS).where(
             columns.id.in_([clean(id) for id in ids]), ~columns.unmatched
@@ -156,7 +162,8 @@ class RecordStore(Database):
         """Cleans up the receipts that have found no record, at most ``limit`` in each of two steps.
 
         Those that arrived before ``stray_before`` are marked as *stray*. Strays that arrived before
-        ``delete_before`` are deleted. Returns the new strays, and the number of deleted ones.
+        ``delete_before`` are deleted. Returns the new strays, and the number of deleted ones. If a
+        different provider has sent the message that a stray names, the ``Stray`` says which.
         """
         columns = RECEIPTS.c
         unmatched = select(columns.identity).where(columns.unmatched).limit(limit)

@@ -37,6 +37,9 @@ class Release:
     def start(self, deployment: Deployment, *arguments: str, **variables: str) -> Process:
         """A process that is ready."""
         name = self.checkout.name.replace(" ", "-")
+        if self.checkout is not HERE:
+            # A child that ignores the working directory would otherwise import today's code.
+            variables["PYTHONPATH"] = str(self.checkout.root)
         process = Process(
             arguments,
             deployment.environ | variables,

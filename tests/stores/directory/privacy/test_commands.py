@@ -107,6 +107,7 @@ def test_shown_erased_and_asked_about(filled: Deployment, shell: Shell) -> None:
     assert filled.store.count(DeadLetterFilter(state="erased")) == 4
 
 
+@pytest.mark.essential
 def test_who_opted_out_stays_so(filled: Deployment, shell: Shell) -> None:
     shell("privacy", "erase", PHONE, "--yes")
     listed = shell("suppression", "list", "--reveal").out

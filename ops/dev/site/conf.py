@@ -28,7 +28,7 @@ source_suffix = ".md"
 include_patterns = [
     *("*.md", "config/providers/*.md", "notify/*.md", "systemd/**.md", "tests/**.md"),
     *("ops/*.md", "ops/*/*.md", "ops/reference/vendors/*.md"),
-    *("notify/*/README.md", ".ci/README.md", ".github/CONTRIBUTING.md"),
+    *("notify/**/README.md", ".ci/README.md", ".github/CONTRIBUTING.md"),
     "ops/dev/benching/README.md",
 ]
 exclude_patterns = [".git", ".venv", ".*_cache", ".hypothesis", "var", "**/node_modules"]

@@ -89,7 +89,8 @@ def test_only_the_newest_code_gets_a_second_try(site):
     second = site.request(who.sms, 2)
     site.until(new, "sent")
     site.vendors.report(first, "undelivered", 30003)
-    assert "a newer code has been sent" in str(site.until(old, "undelivered"))
+    reason = "a newer code has been sent"
+    eventually(lambda: reason in str(site.until(old, "undelivered")), reason)
     site.vendors.report(second, "undelivered", 30003)
     site.until(new, "sent", 2)
     assert [(name, "222222" in text) for name, text in texts(site, who)] == [
